@@ -30,6 +30,8 @@ pub enum Workload {
     Editing,
     /// Puts, deletes, changes and touches of the same keys, where the last write wins.
     AllWrites,
+    /// Puts, deletes and changes, each with the condition that the key is as the client has read it.
+    Racing,
 }
 
 /// The ways in which clocks are wrong in a run with skew.

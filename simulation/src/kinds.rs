@@ -12,6 +12,7 @@ use crate::workloads::editing::EDITING_MUST_COVER;
 use crate::workloads::following::FOLLOWING_MUST_COVER;
 use crate::workloads::hedging::HEDGING_MUST_COVER;
 use crate::workloads::ordering::{ORDERING_MUST_COVER, STALLING_MUST_COVER};
+use crate::workloads::racing::RACING_MUST_COVER;
 use crate::workloads::retrying::RETRYING_MUST_COVER;
 use crate::workloads::sizes::LARGE_MUST_COVER;
 
@@ -112,6 +113,9 @@ pub const STALLING: Kind =
 pub const HEDGING: Kind =
     Kind { name: "hedging", of: SimConfig::hedging, one_of: 6, must_cover: HEDGING_MUST_COVER };
 
+pub const RACING: Kind =
+    Kind { name: "racing", of: SimConfig::racing, one_of: 3, must_cover: RACING_MUST_COVER };
+
 pub const STALLING_EDITS: Kind = Kind {
     name: "stalled_edits",
     of: SimConfig::stalling_edits,
@@ -173,6 +177,7 @@ pub const KINDS: &[Kind] = &[
     ORDERING,
     STALLING,
     HEDGING,
+    RACING,
     STALLING_EDITS,
     EXPIRING_HINTS,
     STARTING,

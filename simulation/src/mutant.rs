@@ -182,11 +182,39 @@ pub enum Mutant {
     PollPassesFailedRead,
     /// Dead records are removed although consumers may still need them.
     ReaperIgnoresFeed,
+    /// A replica grants every claim, so a condition is only checked against a read.
+    NoClaims,
+    /// A replica reads its record, and grants the claim a little later.
+    ClaimAfterRead,
+    /// A claim blocks its key until it is ended.
+    ClaimNeverLapses,
+    /// A replica grants claims although its store refuses writes.
+    StalledDiskGrants,
+    /// A conditional write claims its key at only two of three replicas.
+    OnlyQuorumClaimed,
+    /// A write that is refused or pauses keeps its claim.
+    ClaimNeverReleased,
+    /// A conditional write does not exceed the stamps of lapsed claims.
+    LapsedStampIgnored,
+    /// A conditional write is made on top of versions that arrived after its read.
+    MintsOnUnchecked,
+    /// A put for an absent key does not supersede the tombstone that it has read.
+    CreationSparesTombstone,
+    /// An acknowledgement counts although its replica has given the key to another write.
+    LostClaimCounts,
+    /// A replica ends a claim when the write arrives, before it has stored that.
+    ClaimEndsBeforeCommit,
+    /// A conditional retry succeeds whenever it finds an earlier attempt.
+    RetryNeedsNoProof,
+    /// No coordinator remembers that a conditional write has succeeded.
+    SuccessForgotten,
+    /// A conditional retry makes a version if its coordinator has removed the earlier attempt.
+    RetryMintsAgain,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 86] = [
+    pub const ALL: [Self; 100] = [
         Self::BiggerClockWins,
         Self::NoNewEpoch,
         Self::NewDiskOldEpoch,
@@ -273,6 +301,20 @@ impl Mutant {
         Self::PollReadsOneReplica,
         Self::PollPassesFailedRead,
         Self::ReaperIgnoresFeed,
+        Self::NoClaims,
+        Self::ClaimAfterRead,
+        Self::ClaimNeverLapses,
+        Self::StalledDiskGrants,
+        Self::OnlyQuorumClaimed,
+        Self::ClaimNeverReleased,
+        Self::LapsedStampIgnored,
+        Self::MintsOnUnchecked,
+        Self::CreationSparesTombstone,
+        Self::LostClaimCounts,
+        Self::ClaimEndsBeforeCommit,
+        Self::RetryNeedsNoProof,
+        Self::SuccessForgotten,
+        Self::RetryMintsAgain,
     ];
 
     /// The run of a seed in which the bug can show.
@@ -350,7 +392,7 @@ impl Mutant {
         config.with(self)
     }
 
-    /// The run for a bug in the order of writes, in the settled time, or in the use of a clock.
+    /// The run for a bug in the order of writes, in conditional writes, in the settled time, or in the use of a clock.
     fn run_with_times(self, seed: u64) -> Option<SimConfig> {
         Some(match self {
             Self::StoredPutOutranked | Self::AttemptsChooseRanks | Self::CrdtDeleteStampedLate => {
@@ -365,6 +407,14 @@ impl Mutant {
             Self::SettlesWithoutHints => SimConfig::sweeping(2 * seed),
             Self::SettlesWithoutComparing => SimConfig::sweeping(2 * seed + 1),
             Self::ReadFallbacksUncounted => SimConfig::stalling(6 * seed + 1),
+            Self::NoClaims
+            | Self::ClaimAfterRead
+            | Self::ClaimNeverReleased
+            | Self::SuccessForgotten => SimConfig::racing(4 * seed),
+            Self::LapsedStampIgnored
+            | Self::LostClaimCounts
+            | Self::ClaimEndsBeforeCommit
+            | Self::RetryNeedsNoProof => SimConfig::racing(4 * seed + 2),
             _ => return None,
         })
     }

@@ -1,6 +1,7 @@
 //! Steps that random runs take too rarely, in a fixed order. A script panics if it does not reach
 //! one of its steps, or if a check finds a violation.
 
+pub mod claims;
 pub mod damage;
 pub mod former;
 pub mod new_disk;

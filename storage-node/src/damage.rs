@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::limits::{LOSS_PAUSE, LOSS_READ_TIMEOUT, LOSS_REPAIRS_MAX, LOSS_RETRY, SLICE_WAIT_MAX};
 use crate::node::Node;
+use crate::peers::sender::{Extras, OnOwners};
 use crate::store::StoreError;
 
 /// Runs until shutdown.
@@ -91,11 +92,12 @@ impl Node {
         let (replied, result) = oneshot::channel();
         let put = Some(INQUIRY_PUT);
         let read = ReplicaOp::Read { object: object.clone(), unless: None, token: false, put };
+        let on_owners: OnOwners = Box::new(move |placement| drop(placed.send(placement)));
         self.peers.send(
             peer,
             read,
             self.clock.deadline(LOSS_READ_TIMEOUT),
-            Some(Box::new(move |placement| drop(placed.send(placement)))),
+            Extras { on_owners: Some(on_owners), claim: None },
             Box::new(move |result| drop(replied.send(result))),
         );
         let reply = match result.await.ok()?.ok()? {

@@ -8,6 +8,7 @@
 //! | [`api`] | the HTTP routes |
 //! | [`coordinator`] | client gets and puts: performs the effects of the quorum machines |
 //! | [`replica`] | operations of other coordinators on this node's replica |
+//! | `claims` | the keys that conditional writes have claimed here |
 //! | [`peers`] | sends to the other nodes, and watches if they are up |
 //! | [`handoff`] | delivers hints |
 //! | [`freshness`] | estimates how fresh reads are, from the requests coordinated here |
@@ -30,6 +31,7 @@
 pub mod api;
 pub mod args;
 pub mod background;
+mod claims;
 pub mod cluster;
 pub mod config;
 pub mod coordinator;

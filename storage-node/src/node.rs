@@ -11,6 +11,7 @@ use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::replacement::has_wrong_identity;
 use dynamo_core::params::Reconciliation;
 use dynamo_core::repair::settling::board::Board;
+use dynamo_core::replica::key_claims::KeyClaims;
 use dynamo_core::replica::read::with_hints;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::actor::Completeness;
@@ -87,6 +88,8 @@ pub struct Node {
     pub tls: Tls,
     /// Sends operations to the other nodes.
     pub peers: Peers,
+    /// The keys that conditional writes have claimed here.
+    pub claims: Mutex<KeyClaims>,
     /// The failure detector.
     pub health: Arc<PeerHealth>,
     /// The schedule of hint deliveries.

@@ -187,6 +187,7 @@ impl Parts {
             metrics,
             value_bytes_max: config.limits.value_bytes,
             size_warned_at: None.into(),
+            claims: Default::default(),
             slow_log: SlowLog::new(&config.telemetry),
             slices,
             load: RecentLoad::default(),

@@ -65,6 +65,7 @@ const VERSION_LAYERS: &[&str] = &[
     "record",
     "crdt",
     "lww",
+    "claims",
     "idempotency",
     "apply",
     "messages",

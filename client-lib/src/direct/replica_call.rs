@@ -13,7 +13,8 @@ use dynamo_core::requests::quorum::{OwnersReport, ReplicaFailure, ReplicaReply};
 use dynamo_core::versions::messages::coordinate::ReadOptions;
 use dynamo_core::versions::messages::coordinate::{COORDINATE_GET_PATH, GetMessage};
 use dynamo_core::versions::messages::replica::{
-    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response_with_owners, encode_request,
+    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, Reports, decode_response_with_reports,
+    encode_request,
 };
 use dynamo_core::versions::record::digest::RecordDigest;
 use dynamo_core::wire::frame::{FrameError, encode_frame};
@@ -57,8 +58,8 @@ impl Replicas {
         let op = ReplicaOp::Read { object: self.object.clone(), unless, token: true, put };
         let frame = encode_request([&op]).map_err(frame_failed)?;
         let answer = self.exchange(node, REPLICA_BATCH_PATH, frame, remaining).await?;
-        let (mut results, mut owners) =
-            decode_response_with_owners(answer.body, 1).map_err(frame_failed)?;
+        let (mut results, Reports { mut owners, .. }) =
+            decode_response_with_reports(answer.body, 1).map_err(frame_failed)?;
         let (reply, token) = match results.pop().ok_or(FrameError::Body).map_err(frame_failed)? {
             // Without its context, the reader would overwrite this record blindly.
             ReplicaResult::Record { token: None, .. } => {

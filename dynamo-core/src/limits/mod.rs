@@ -159,6 +159,20 @@ pub const TAG_CHOICES_MAX: usize = 64;
 /// it the only writer of an object may be refused after a coordinator was late.
 pub const DOUBTED_PUTS_MAX: usize = 4;
 
+/// Time for which the claim of a conditional write keeps others away from its key. A busy disk commits
+/// faster, and after a dead coordinator most of the default timeout is left.
+pub const KEY_CLAIM_TIME: std::time::Duration = std::time::Duration::from_millis(500);
+
+/// Least time for which a replica remembers a claim that has not ended: the longest request.
+pub const KEY_CLAIM_MEMORY: std::time::Duration = std::time::Duration::from_millis(TIMEOUT_MS_MAX);
+
+/// Claims that a replica remembers, at about 100 bytes each. Far fewer writes run at once.
+pub const KEY_CLAIMS_MAX: usize = 65_536;
+
+/// Longest pause in milliseconds before a conditional write claims a busy key again. The first is at most
+/// two, about one commit, and each further one doubles that.
+pub const KEY_CLAIM_PAUSE_MS_MAX: u64 = 64;
+
 /// Time in seconds for which a put id counts. After it the id names a new write, unless
 /// the value of the first one is still alive.
 pub const PUT_ID_MEMORY_S: u64 = 600;

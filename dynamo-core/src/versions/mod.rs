@@ -8,6 +8,7 @@
 //! | [`record`] | the siblings of one key, their join and their stored form |
 //! | [`crdt`] | counters, sets, registers and maps, and the values that a reader sees |
 //! | [`lww`] | last write wins: ranks, the winner, void attempts and the reserve |
+//! | [`claims`] | one winner among conditional writes |
 //! | [`idempotency`] | recognizing the attempts of one write |
 //! | [`apply`] | a write at its coordinator, and a merge at a replica |
 //! | [`messages`] | between a coordinator, its callers and the replicas |
@@ -27,6 +28,7 @@
 //! - A put also supersedes equal values. Only merges can grow a record beyond the sibling limits.
 
 pub mod apply;
+pub mod claims;
 pub mod client_view;
 pub mod clock;
 pub mod conditions;

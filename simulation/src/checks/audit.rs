@@ -219,7 +219,8 @@ impl Audit {
         Ok(())
     }
 
-    /// The `known` writes without those that `record` may have dropped for a lower attempt of their put.
+    /// The `known` writes without those that `record` may have dropped for a lower attempt of their put, and
+    /// without what those have superseded.
     fn without_void<'w>(
         &self,
         key: Key,
@@ -233,7 +234,11 @@ impl Audit {
             attempts.any(|dot| writes.iter().any(|other| other.dot == dot && is_lower(other)))
         };
         let shown = record.latest_stamp();
-        known.retain(|write| write.stamp <= shown || !has_lower(write));
+        let void: Vec<&Write> =
+            known.iter().copied().filter(|write| write.stamp > shown && has_lower(write)).collect();
+        known.retain(|write| {
+            write.stamp <= shown || !void.iter().any(|it| it.clock.covers(&write.dot))
+        });
         known
     }
 

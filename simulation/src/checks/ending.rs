@@ -9,6 +9,7 @@ use crate::checks::invariants::{Promises, check, check_ended, check_refused_neve
 use crate::checks::known::Findings;
 use crate::checks::order::{check_order, check_successors};
 use crate::checks::ring_audit::agree;
+use crate::checks::winners::{check_prompt, check_winners};
 use crate::cluster::founding::{PARTITIONS, buckets};
 use crate::cluster::store::Key;
 use crate::cluster::world::{World, index_of};
@@ -69,14 +70,22 @@ impl World {
                     self.note_causes();
                     check_ended(&self.history).and_then(|()| check_edits(&self.history, promises))
                 }
-                Workload::AllWrites => check_ended(&self.history).map(|()| Findings::new()),
+                Workload::Racing if self.config.is_healthy_race() => {
+                    check_prompt(&self.history).map(|()| Findings::new())
+                }
+                Workload::AllWrites | Workload::Racing => {
+                    check_ended(&self.history).map(|()| Findings::new())
+                }
                 _ => check(&self.history, promises),
             };
             let is_ordered = self.config.orders_its_writes();
             let ordered = is_ordered.then(|| check_order(&self.history, self.config.strict));
             let refusals = check_refused_never_stored(&self.history).map(|()| Findings::new());
             let successors = check_successors(&self.history);
-            for checked in [refusals, successors, checked].into_iter().chain(ordered) {
+            let winners =
+                self.config.has_overlapping_quorums().then(|| check_winners(&self.history));
+            let promised = ordered.into_iter().chain(winners);
+            for checked in [refusals, successors, checked].into_iter().chain(promised) {
                 match checked {
                     Ok(findings) => self.findings.extend(findings),
                     Err(what) => self.violate(what),

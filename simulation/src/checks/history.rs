@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::checks::edits::Edit;
 use crate::checks::order::MadeVersion;
+use crate::checks::winners::{ClaimedVersion, Win};
 use crate::cluster::store::Key;
 use dynamo_core::id::PutId;
 use dynamo_core::time::Mono;
@@ -52,6 +53,10 @@ pub struct PutEntry {
     pub has_found_nothing: bool,
     /// Its versions, in a last-write-wins bucket.
     pub versions: Vec<MadeVersion>,
+    /// The versions that it has made under a claim.
+    pub claimed: Vec<ClaimedVersion>,
+    /// Set once a coordinator has acknowledged it as the only winner.
+    pub won: Option<Win>,
     /// Time when a coordinator last made a version of it.
     pub last_minted: Mono,
     /// The earliest and the latest stamp that a coordinator gave it.
@@ -85,6 +90,8 @@ impl PutEntry {
             has_outdated_ring: false,
             has_found_nothing: false,
             versions: Vec::new(),
+            claimed: Vec::new(),
+            won: None,
             last_minted: Mono(0),
             stamps: (Hlc(u64::MAX), Hlc::default()),
             volatile: false,

@@ -43,6 +43,8 @@ known_issues! {
     IncrementCountsTwice = "increment-counts-twice",
     /// The second attempt of a change outlives the removal that saw the change.
     RemovedChangeReturns = "removed-change-returns",
+    /// After a second failure, a conditional write with an unknown outcome replaces the one that has succeeded.
+    LateWriteReplacesWinner = "late-write-replaces-winner",
     /// A put without a context saves a session that was read just before its logout arrived.
     SaveInFlightUndoesLogout = "save-in-flight-undoes-logout",
     /// A host that starts without its peers uses its wrong clock for a request with a quorum of one.

@@ -16,6 +16,7 @@
 //! | `X-Atoll-Hinted: 0` means that no fallback was used | [`order`] | `ReadFallbacksUncounted` |
 //! | a write is not undone by a put that it has read | [`order`] | `SuccessorRankedTooLow` |
 //! | of two attempts of a write, only the lowest counts | [`order`], [`void`] | `RetryUnmarked`, `NoReserve` |
+//! | of two conditional writes, one wins | [`winners`] | `NoClaims`, `LostClaimCounts`, `RetryNeedsNoProof` |
 //! | a logout wins over concurrent saves and touches | [`edits`] | `TouchWithNewStamp` |
 //! | one wrong clock does not set the cluster's time | `cluster::clocks` | `OwnClockOnly` |
 //! | a starting host serves only with the cluster's time | `cluster::starting`, [`edits`] | `TrustsOwnClockAtStart` |
@@ -58,3 +59,4 @@ mod promises;
 pub mod ring_audit;
 pub mod strict;
 pub mod void;
+pub mod winners;

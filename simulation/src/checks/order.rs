@@ -81,7 +81,7 @@ impl PutEntry {
 }
 
 /// True if some version of `earlier` undoes the acknowledged write `later`.
-fn undoes(earlier: &PutEntry, later: &PutEntry) -> bool {
+pub(crate) fn undoes(earlier: &PutEntry, later: &PutEntry) -> bool {
     let destroys = |made: &MadeVersion| {
         later.counted().all(|own| made.delta.clock().covers(&own.version().dot))
     };

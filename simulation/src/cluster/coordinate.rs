@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::cluster::claims::claiming;
 use crate::cluster::founding::object;
 use crate::cluster::network::{Answer, Request};
 use crate::cluster::node::{GetRun, Purpose, Requester};
@@ -16,10 +17,12 @@ use dynamo_core::requests::quorum::{
 };
 use dynamo_core::requests::write::{ReadNeeds, WriteEvent};
 use dynamo_core::time::Mono;
+use dynamo_core::versions::claims::{ClaimReply, ClaimStep, Grant};
 use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::crdt::visible::read_context;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::record::Record;
+use dynamo_core::versions::record::digest::RecordDigest;
 
 impl World {
     pub(crate) fn start_get(
@@ -119,10 +122,7 @@ impl World {
                     let event = self.read_local(at, &mut run);
                     effects.extend(run.op.on_event(event, self.nodes[at].may_bypass(now), now));
                 }
-                GetEffect::Read { node, unless } => {
-                    let put = run.write.and_then(|(_, needs)| Some(needs.lookup?.put));
-                    self.call(at, node, Request::Read { key, unless, put }, Purpose::Get(id));
-                }
+                GetEffect::Read { node, unless } => self.read_peer(at, id, &mut run, node, unless),
                 GetEffect::LookUp { node, put } => self.look_up(at, id, (node, key), put),
                 GetEffect::Answer(outcome) => {
                     let puts = self.nodes[at].memory.of(object(key).position());
@@ -181,6 +181,24 @@ impl World {
         self.nodes[at].gets.insert(id, run);
     }
 
+    fn read_peer(
+        &mut self,
+        at: usize,
+        id: u64,
+        run: &mut GetRun,
+        node: NodeId,
+        unless: Option<RecordDigest>,
+    ) {
+        let lookup = run.write.and_then(|(_, needs)| needs.lookup);
+        let read = Request::Read { key: run.key, unless, put: lookup.map(|it| it.put) };
+        let mut claim = lookup.and_then(|it| it.claim);
+        if claim.take_if(|_| self.is_left_unclaimed(at, run.key, node)).is_some() {
+            let reply = ClaimReply { grant: Grant::Unwritable, ..ClaimReply::default() };
+            run.op.on_event(GetEvent::Claim { from: node, reply }, |_| false, self.now);
+        }
+        self.call(at, node, claiming(read, claim.map(ClaimStep::Take)), Purpose::Get(id));
+    }
+
     fn look_up(&mut self, at: usize, id: u64, (node, key): (NodeId, Key), put: PutId) {
         self.covered("read asked about a put");
         self.call(at, node, Request::Read { key, unless: None, put: Some(put) }, Purpose::Get(id));
@@ -191,6 +209,11 @@ impl World {
             run.op.on_event(GetEvent::Owners(report), |_| false, self.now);
         }
         let (from, failure) = (self.nodes[at].id, ReplicaFailure::Refused("corrupt".to_owned()));
+        let lookup = run.write.and_then(|(_, needs)| needs.lookup);
+        if let Some((claim, put)) = lookup.and_then(|it| Some((it.claim?, it.put))) {
+            let reply = self.take_claim(at, run.key, claim, put);
+            run.op.on_event(GetEvent::Claim { from, reply }, |_| false, self.now);
+        }
         match self.read(at, run.key, None, None) {
             Ok(reply) => GetEvent::Reply { from, reply },
             Err(()) => GetEvent::Failed { from, failure },

@@ -16,6 +16,7 @@ pub(crate) enum Event {
     Flushed { node: usize, generation: u64, ticket: Ticket },
     StallEnd { node: usize, generation: u64 },
     Withdrawal { node: usize, generation: u64, write: u64 },
+    WritePause { node: usize, generation: u64, write: u64 },
     CallTimeout { node: usize, generation: u64, call: u64 },
     CallBroken { node: usize, generation: u64, call: u64, request: Box<Request> },
     GetTimer { node: usize, generation: u64, op: u64, at: Mono },
@@ -43,6 +44,7 @@ impl Event {
             Self::Flushed { node, generation, .. }
             | Self::StallEnd { node, generation }
             | Self::Withdrawal { node, generation, .. }
+            | Self::WritePause { node, generation, .. }
             | Self::CallTimeout { node, generation, .. }
             | Self::CallBroken { node, generation, .. }
             | Self::GetTimer { node, generation, .. }
@@ -83,6 +85,7 @@ impl Event {
             Self::Flushed { node, ticket, .. } => (6, *node as u64, *ticket),
             Self::StallEnd { node, generation } => (27, *node as u64, *generation),
             Self::Withdrawal { node, write, .. } => (28, *node as u64, *write),
+            Self::WritePause { node, write, .. } => (32, *node as u64, *write),
             Self::CallTimeout { node, call, .. } => (7, *node as u64, *call),
             Self::CallBroken { node, call, .. } => (25, *node as u64, *call),
             Self::GetTimer { node, op, .. } => (8, *node as u64, *op),

@@ -16,6 +16,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod changes;
+pub(crate) mod claims;
 pub(crate) mod clocks;
 pub(crate) mod compare;
 pub(crate) mod coordinate;

@@ -23,6 +23,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::command::Attempt;
 use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::claims::{ClaimReply, ClaimStep};
 use dynamo_core::versions::clock::context::CausalContext;
 use dynamo_core::versions::idempotency::cache::AppliedPut;
 use dynamo_core::versions::messages::coordinate::Condition;
@@ -51,6 +52,7 @@ pub(crate) enum Body {
         reply: Reply,
         /// The view of the node when it replied. It stands for the owners that a replica reports.
         view: Option<Arc<ClusterView>>,
+        claim: ClaimReply,
     },
     /// Nobody listens at the other end.
     Refused {
@@ -90,6 +92,8 @@ pub(crate) enum Request {
         put: Option<PutId>,
     },
     Merge(Merge),
+    /// One of these two, for a conditional write.
+    Claiming(ClaimStep, Box<Request>),
     Ping,
     /// A router asks for a page of names.
     Names(NamesRequest),

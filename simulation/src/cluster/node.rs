@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::checks::fresh::Layout;
 use crate::cluster::agent::Agent;
+use crate::cluster::claims::NodeClaims;
 use crate::cluster::clocks::HostClock;
 use crate::cluster::damage::RunningInquiry;
 use crate::cluster::hint_expiry::HintExpiry;
@@ -201,6 +202,7 @@ pub(crate) struct Node {
     pub(crate) puts: BTreeMap<u64, PutRun>,
     pub(crate) writes: BTreeMap<u64, WriteRun>,
     pub(crate) stand_ins: NodeStandIns,
+    pub(crate) claims: NodeClaims,
     /// Clients that wait for a change.
     pub(crate) watches: BTreeMap<Requester, Watch>,
     pub(crate) memory: DedupCache,
@@ -253,6 +255,7 @@ impl Node {
             puts: BTreeMap::new(),
             writes: BTreeMap::new(),
             stand_ins: NodeStandIns::default(),
+            claims: NodeClaims::default(),
             watches: BTreeMap::new(),
             memory,
             saved_ids: Vec::new(),
@@ -281,6 +284,7 @@ impl Node {
         self.puts.clear();
         self.writes.clear();
         self.stand_ins = NodeStandIns::default();
+        self.claims = NodeClaims::default();
         self.watches.clear();
         self.agent.stop();
         self.restart_worker();

@@ -49,7 +49,8 @@ impl World {
         let sent = self.now;
         self.nodes[at].calls.insert(call, Call { to, sent, purpose });
         let generation = self.nodes[at].generation;
-        let is_for_replica = matches!(request, Request::Read { .. } | Request::Merge(_));
+        let is_for_replica =
+            matches!(request, Request::Read { .. } | Request::Merge(_) | Request::Claiming(..));
         if is_for_replica && let Some(pause) = self.connection_breaks() {
             let request = Box::new(request.clone());
             self.after(pause, Event::CallBroken { node: at, generation, call, request });
@@ -78,7 +79,8 @@ impl World {
 
     pub(crate) fn reply(&mut self, at: usize, to: Endpoint, call: u64, reply: Reply) {
         let view = self.nodes[at].agent.view.clone();
-        self.send(at, to, Body::Reply { call, reply, view });
+        let claim = self.finish_claiming(at, (to, call), &reply);
+        self.send(at, to, Body::Reply { call, reply, view, claim });
     }
 
     pub(crate) fn answer(&mut self, at: usize, asker: Requester, answer: Answer) {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::checks::order::MadeVersion;
+use crate::cluster::claims::claiming;
 use crate::cluster::founding::object;
 use crate::cluster::network::Request;
 use crate::cluster::node::{AfterCommit, Purpose, PutRun};
@@ -21,6 +22,7 @@ use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::minting::{Epochs, apply_put};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal};
+use dynamo_core::versions::claims::ClaimStep;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::dvv::Dvv;
 use dynamo_core::versions::record::Record;
@@ -57,6 +59,7 @@ impl World {
                 Some(Mutant::ConditionTrustsNewDisk) => false,
                 _ => terms.is_conditional,
             },
+            claim: None,
             replicas: self.sets(at, terms.key),
             deadline: terms.deadline,
         }
@@ -66,7 +69,8 @@ impl World {
         let key = terms.key;
         let (_, _, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
         self.note_put_case(at, key, w);
-        let (node, plan) = (&self.nodes[at], self.put_plan(at, terms));
+        let node = &self.nodes[at];
+        let plan = PutPlan { claim: command.claim.as_deref(), ..self.put_plan(at, terms) };
         let (state, hedge_delay) =
             (|peer| node.view.state(peer), |peer| node.view.hedge_delay(peer));
         match PutOp::start(&plan, state, hedge_delay, self.now) {
@@ -96,6 +100,12 @@ impl World {
             && let Some(report) = self.own_owners(at, run.key)
         {
             run.op.on_event(PutEvent::Owners(report), |_| false, self.now);
+        }
+        if let Some(claim) = run.command.claim.as_ref().filter(|_| event == PutEvent::LocalDone)
+            && !self.end_claim(at, run.key, claim.id)
+        {
+            let from = self.nodes[at].id;
+            run.op.on_event(PutEvent::Overtaken { from }, |_| false, self.now);
         }
         run.op.on_event(event, self.nodes[at].may_bypass(self.now), self.now)
     }
@@ -130,7 +140,8 @@ impl World {
                     let record = minted.delta.clone();
                     let mut merge = self.merge_request(at, key, record, hint_for, durability);
                     merge.puts = self.forwarded_ids(at, &run, hint_for.unwrap_or(node));
-                    self.call(at, node, Request::Merge(merge), Purpose::Put(id));
+                    let step = run.command.claim.as_ref().map(|claim| ClaimStep::End(claim.id));
+                    self.call(at, node, claiming(Request::Merge(merge), step), Purpose::Put(id));
                 }
                 PutEffect::KeepHint { .. }
                     if run.minted.as_ref().is_some_and(|m| m.delta.is_empty()) => {}
@@ -145,6 +156,10 @@ impl World {
                         return self
                             .violate("a put is acknowledged before it was minted".to_owned());
                     };
+                    if run.command.claim.is_some() {
+                        let (put, is_hinted) = (run.command.put_id, outcome.hinted > 0);
+                        self.cache(at).note_success(object(key).position(), put, is_hinted);
+                    }
                     self.write_event(at, run.write, WriteEvent::Put(Ok((outcome, minted))));
                 }
                 PutEffect::Fail(failure) => {
@@ -185,6 +200,7 @@ impl World {
                 .and_modify(|it| it.is_made_knowingly = true);
         }
         self.note_for_order(run, base, &minted);
+        self.note_claimed(at, run, &minted);
         run.minted = Some(Arc::new(minted));
         let mut effects = self.advance_put(at, run, PutEvent::Minted);
         let early = self.config.is(Mutant::AckBeforeStore)

@@ -67,12 +67,16 @@ impl World {
             }
             Body::Request { call, request }
                 if self.is_starting(at)
-                    && !matches!(request, Request::Ping | Request::Merge(_)) =>
+                    && !matches!(
+                        request,
+                        Request::Ping | Request::Merge(_) | Request::Claiming(..)
+                    ) =>
             {
                 self.reply(at, from, call, Reply::Failed);
             }
             Body::Request { call, request } => self.serve_peer(at, from, call, request),
-            Body::Reply { call, reply, view } => {
+            Body::Reply { call, reply, view, claim } => {
+                self.report_claim(at, call, claim);
                 self.report_owners(at, call, view.as_deref());
                 self.peer_replied(at, call, reply);
             }
@@ -105,6 +109,9 @@ impl World {
             Request::Read { key, unless, put } => {
                 let reply = self.read(at, key, put, unless).map_or(Reply::Failed, Reply::Read);
                 return self.reply(at, from, call, reply);
+            }
+            Request::Claiming(step, request) => {
+                return self.serve_claiming(at, (from, call), step, *request);
             }
             Request::Names(request) => {
                 let reply = self.names(at, &request);

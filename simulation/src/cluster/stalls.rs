@@ -96,14 +96,19 @@ impl World {
         self.nodes[at].stall.is_some()
     }
 
+    /// True if the disk has been stalled for so long that the store refuses writes.
+    pub(crate) fn refuses_writes(&self, at: usize) -> bool {
+        self.nodes[at].stall.as_ref().is_some_and(|it| self.now.since(it.since) >= DISK_STALL_TIME)
+    }
+
     /// Runs `job`, unless the disk is stalled.
     pub(crate) fn submit(&mut self, at: usize, job: DiskJob) {
-        let node = &mut self.nodes[at];
-        let Some(stall) = &mut node.stall else { return self.run_job(at, job) };
-        if self.now.since(stall.since) >= DISK_STALL_TIME && !matches!(job, DiskJob::Flush(_)) {
+        if self.refuses_writes(at) && !matches!(job, DiskJob::Flush(_)) {
             self.covered("unwritable store refused a write");
             return self.refuse_job(at, job);
         }
+        let node = &mut self.nodes[at];
+        let Some(stall) = &mut node.stall else { return self.run_job(at, job) };
         let withdrawn = job.write().and_then(|id| Some((id, node.writes.get(&id)?.withdraw_at?)));
         stall.queue.push(job);
         if let Some((write, due)) = withdrawn {

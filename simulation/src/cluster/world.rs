@@ -27,6 +27,7 @@ use crate::workloads::watching::Watcher;
 use dynamo_core::entropy::{Entropy, SplitMix};
 use dynamo_core::id::{NodeId, PartitionId, PutId, StoreId};
 use dynamo_core::repair::merkle::exchange::ExchangeEvent;
+use dynamo_core::requests::write::WriteEvent;
 use dynamo_core::ring::ReplicaSets;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::dot::Dot;
@@ -244,6 +245,9 @@ impl World {
             Event::Flushed { node, ticket, .. } => self.submit(node, DiskJob::Flush(ticket)),
             Event::StallEnd { node, .. } => self.end_stall(node),
             Event::Withdrawal { node, write, .. } => self.withdraw(node, write),
+            Event::WritePause { node, write, .. } => {
+                self.write_event(node, write, WriteEvent::Pause)
+            }
             Event::CallTimeout { node, call, .. } => self.call_timed_out(node, call),
             Event::CallBroken { node, call, request, .. } => self.resend_call(node, call, *request),
             Event::GetTimer { node, op, at, .. } => self.get_timer(node, op, at),

@@ -2,19 +2,20 @@
 //! watches them for the checks.
 
 use crate::checks::fresh::Layout;
+use crate::checks::winners::Checked;
 use crate::cluster::founding::object;
 use crate::cluster::network::Answer;
 use crate::cluster::node::{AfterCommit, Requester};
 use crate::cluster::stalls::DiskJob;
 use crate::cluster::store::{Key, Ticket};
-use crate::cluster::world::World;
+use crate::cluster::world::{Event, World, index_of};
 use crate::config::Workload;
 use crate::mutant::Mutant;
 use dynamo_core::cluster_version::ClusterVersion;
+use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
 use dynamo_core::id::PutId;
 use dynamo_core::params::Reconciliation;
-use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::write::{
     Now, Outranked, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
     Written, quorums_overlap, reaches_owners, withdrawal_time,
@@ -45,8 +46,7 @@ pub(crate) struct Terms {
 pub(crate) struct WriteRun {
     op: WriteOp,
     terms: Terms,
-    guard: ExpiryGuard,
-    put: PutId,
+    pub(crate) put: PutId,
     has_condition: bool,
     is_blind_delete: bool,
     is_plain_put: bool,
@@ -58,6 +58,12 @@ pub(crate) struct WriteRun {
     pub(crate) has_found_attempt: bool,
     /// The result of the last read, until the put begins.
     seen: Option<Record>,
+    /// What its last read has found, if that had a claim.
+    pub(crate) checked: Option<Checked>,
+    /// The entity tags that its condition names.
+    pub(crate) tags: Vec<String>,
+    /// True if another attempt had succeeded as the only winner before this one began.
+    pub(crate) follows_success: bool,
     /// The time at which it stops waiting for a stalled disk.
     pub(crate) withdraw_at: Option<Mono>,
     /// The last hint kept by reference. The response depends on it.
@@ -101,6 +107,10 @@ impl OwnReplica for Own<'_> {
         }
         work(self.world.cache(self.at))
     }
+
+    fn random(&mut self) -> u64 {
+        self.world.rng.next_u64()
+    }
 }
 
 impl World {
@@ -108,12 +118,6 @@ impl World {
         let key = terms.key;
         let (n, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
         let (pr, pw) = self.strict_quorums(at, key);
-        let guard = self.expiry_guard(at, w, pw);
-        if guard.refuses_action(&write.action)
-            || guard.refuses_record(&self.nodes[at].store.peek(key))
-        {
-            return self.refuse_expiry(at, terms.asker);
-        }
         let node = &self.nodes[at];
         let plan = WritePlan {
             key: object(key).position(),
@@ -125,6 +129,8 @@ impl World {
             pw,
             bucket_w: w.max(1),
             touch_interval_s: 0,
+            deadline: terms.deadline,
+            guard: self.expiry_guard(at, w, pw),
             settled: self.settled_time(at),
             cluster_version: match self.config.mutant {
                 Some(Mutant::ChangeTakesFoundGeneration) => ClusterVersion::V0_10,
@@ -153,13 +159,16 @@ impl World {
         }
         let is_blind_delete = write.action == Action::Delete && write.context.is_none();
         let is_plain_put = matches!(write.action, Action::Put(_));
+        let tags = match &write.condition {
+            Some(Condition::Matches(tags)) => tags.clone(),
+            _ => Vec::new(),
+        };
         let (id, now) = (self.number(), self.now_at(at));
         self.protect_write(at, key, id);
         let (op, effect) = WriteOp::start(write, plan, &mut Own { world: self, at, key }, now);
         let run = WriteRun {
             op,
             terms,
-            guard,
             put,
             has_condition,
             is_blind_delete,
@@ -169,6 +178,9 @@ impl World {
             layout: self.known_layout(at, key),
             has_found_attempt: false,
             seen: None,
+            checked: None,
+            tags,
+            follows_success: self.history.puts.get(&put).is_some_and(|it| it.won.is_some()),
             withdraw_at,
             hint_ticket: 0,
         };
@@ -178,11 +190,15 @@ impl World {
     pub(crate) fn write_event(&mut self, at: usize, id: u64, mut event: WriteEvent) {
         let Some(mut run) = self.nodes[at].writes.remove(&id) else { return };
         match &mut event {
-            WriteEvent::Read(Ok(read)) if run.guard.refuses_record(&read.record) => {
-                return self.refuse_expiry(at, run.terms.asker);
-            }
             WriteEvent::Read(Ok(read)) => {
                 run.seen = Some(read.record.clone());
+                run.checked = Checked::of(read, |node| self.nodes[index_of(node)].generation);
+                if self.config.is(Mutant::LapsedStampIgnored) {
+                    read.grants
+                        .iter_mut()
+                        .filter(|it| it.has_majority)
+                        .for_each(|it| it.lapsed.0 = 0);
+                }
                 run.has_found_attempt |= !read.applied.is_empty();
                 if read.fallbacks > 0 {
                     self.covered("read of a write used a fallback");
@@ -212,15 +228,20 @@ impl World {
         (rank > written.minted.delta.rank()).then_some(WriteEffect::Respond(Err(failure)))
     }
 
-    /// Ends a write without its state machine.
+    /// Ends a write that is not applied, instead of passing it its next event.
     pub(crate) fn fail_write(&mut self, at: usize, id: u64, failure: WriteFailure) {
-        let Some(run) = self.nodes[at].writes.remove(&id) else { return };
-        self.perform_write(at, id, run, WriteEffect::Respond(Err(failure)));
+        let Some(mut run) = self.nodes[at].writes.remove(&id) else { return };
+        let effect = run.op.fail(failure);
+        self.perform_write(at, id, run, effect);
     }
 
     /// The property `delete_wins` of the key's bucket, as the host `at` knows it.
     pub(crate) fn delete_wins(&self, at: usize, key: Key) -> bool {
         match self.config.workload {
+            Workload::Racing => {
+                self.config.reconciliation == Reconciliation::Lww
+                    && self.config.seed.is_multiple_of(3)
+            }
             Workload::AllWrites => self.switched_delete_wins(at),
             _ => self.config.delete_wins(key),
         }
@@ -232,6 +253,10 @@ impl World {
 
     fn perform_write(&mut self, at: usize, id: u64, mut run: WriteRun, effect: WriteEffect) {
         self.watch_write(at, &mut run, &effect);
+        self.watch_winners(&run, &effect);
+        if let Some(release) = run.op.take_release() {
+            self.release_claim(at, run.terms.key, release);
+        }
         let (terms, hint_ticket) = (run.terms, run.hint_ticket);
         let Terms { key, asker, deadline, .. } = terms;
         let reads_too_few = run.is_blind_delete && self.config.is(Mutant::DeleteReadsTooFew);
@@ -248,7 +273,15 @@ impl World {
             WriteEffect::Merge { record, .. } => {
                 self.submit(at, DiskJob::Merge { write: id, key, record });
             }
-            WriteEffect::Put(command) => self.start_put(at, id, terms, command),
+            WriteEffect::Pause(pause) => {
+                let generation = self.nodes[at].generation;
+                self.after(pause, Event::WritePause { node: at, generation, write: id });
+            }
+            WriteEffect::Put(command) => {
+                let command = self.unchecked(command);
+                self.start_put(at, id, terms, command);
+            }
+            WriteEffect::Respond(Err(WriteFailure::DoubtedClock)) => self.refuse_expiry(at, asker),
             WriteEffect::Respond(Ok(written)) => self.acknowledge(at, asker, &written, hint_ticket),
             WriteEffect::Respond(Err(WriteFailure::Outranked(report))) => {
                 self.answer(at, asker, Answer::Outranked(report));

@@ -13,6 +13,7 @@ use dynamo_core::limits::{HEDGE_DELAY_MS_MIN, TIMEOUT_MS_DEFAULT};
 use dynamo_core::params::{BucketProps, Reconciliation};
 use dynamo_core::replica::accept::Accepted;
 use dynamo_core::replica::read::reply;
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::failure_detector::PeerState;
 use dynamo_core::requests::quorum::{
     GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, LocalFailure, PutEffect, PutEvent,
@@ -111,6 +112,11 @@ impl OwnReplica for Request<'_> {
     fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T {
         work(self.region.nodes[self.at].cache(self.now))
     }
+
+    /// Only claims need it, and these requests never overlap.
+    fn random(&mut self) -> u64 {
+        self.now.0
+    }
 }
 
 impl Request<'_> {
@@ -158,6 +164,8 @@ impl Request<'_> {
             settled: self.settled,
             has_fallbacks: !self.sets.fallbacks.is_empty(),
             cluster_version: ClusterVersion::LATEST,
+            deadline: self.deadline(),
+            guard: ExpiryGuard::new(false, w, pw),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),
             touch_interval_s: self.region.view.touch_interval_s(self.object.bucket()),
             reaches_owners: reaches_owners(self.me(), &self.sets, |node| self.state(node)),
@@ -178,6 +186,7 @@ impl Request<'_> {
                     }
                     WriteEvent::Put(self.put(&command))
                 }
+                WriteEffect::Pause(_) => WriteEvent::Pause,
                 WriteEffect::Respond(result) => return result,
             };
             effect = op.on_event(event, self, now);
@@ -284,6 +293,7 @@ impl Request<'_> {
             durability: self.props.durability,
             stand_in: true,
             is_conditional: false,
+            claim: command.claim.as_deref(),
             replicas: &self.sets,
             deadline: self.deadline(),
         };

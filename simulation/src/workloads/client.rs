@@ -142,7 +142,9 @@ impl World {
         let choice = match self.config.workload {
             Workload::Mixed => self.rng.below(20),
             Workload::Deleting => [0, 0, 8, 10, 10, 18, 18][self.rng.below(7) as usize % 7],
-            Workload::Editing | Workload::AllWrites => return self.edit_task(client, key, session),
+            Workload::Editing | Workload::AllWrites | Workload::Racing => {
+                return self.edit_task(client, key, session);
+            }
             Workload::Interleaved => 10,
             Workload::Blind => 8,
             Workload::Retrying => [0, 0, 8, 10, 10, 20, 20][self.rng.below(7) as usize % 7],
@@ -183,19 +185,23 @@ impl World {
 
     fn edit_task(&mut self, client: usize, key: Key, session: Session) -> Task {
         let (host, value) = (self.clients[client].router.host, session.value.as_deref());
-        let command = match self.config.workload {
-            Workload::AllWrites => self.any_write(host, session.context),
-            _ => self.next_edit(host, key, value, session.context),
+        let (command, condition) = match self.config.workload {
+            Workload::AllWrites => (self.any_write(host, session.context), None),
+            Workload::Racing => self.racing_write(host, key, session.etag, session.context).unzip(),
+            _ => (self.next_edit(host, key, value, session.context), None),
         };
         let Some(command) = command else { return Task::Get };
         let body = command.action.content().as_ref().and_then(text_of);
         let entry = PutEntry { body, ..PutEntry::begun(client, key, self.now) };
         self.history.puts.insert(command.put_id, entry);
-        Task::Put(command, None)
+        Task::Put(command, condition)
     }
 
     /// Ends the request of a client with what its router has passed on.
     pub(crate) fn client_receives(&mut self, client: usize, answer: Answer) {
+        if self.config.is_healthy_race() && matches!(answer, Answer::Refused(Outcome::Unknown)) {
+            self.violate(format!("healthy race: client {client} gets an unknown outcome"));
+        }
         let Some(current) = &self.clients[client].current else { return };
         if let (Answer::Stored { is_hinted, .. }, Task::Put(command, _)) = (&answer, &current.task)
             && let Some(entry) = self.history.puts.get_mut(&command.put_id)
@@ -295,7 +301,9 @@ impl World {
                 entry.end = Some(end);
                 entry.ended = now;
             }
-            if self.config.is_sent_again(command.put_id) && end == PutEnd::Ok {
+            if self.config.repeats_races() && end != PutEnd::Fail {
+                self.clients[client].to_resend = Some((current.key, current.task));
+            } else if self.config.is_sent_again(command.put_id) && end == PutEnd::Ok {
                 self.clients[client].to_resend.get_or_insert((current.key, current.task));
                 if self.rng.chance(1, 10) {
                     self.restart_before_repetition();

@@ -62,7 +62,9 @@ impl SimConfig {
     /// True if the client has sent an idempotency key with this write.
     pub(crate) fn has_idempotency_key(&self, put: PutId) -> bool {
         let is_ordered = self.orders_its_writes();
-        self.is_sent_again(put) || ((self.edits() || is_ordered) && put.0.is_multiple_of(4))
+        self.workload == Workload::Racing
+            || self.is_sent_again(put)
+            || ((self.edits() || is_ordered) && put.0.is_multiple_of(4))
     }
 
     /// True if the client may send this write again after it was acknowledged.
@@ -117,7 +119,9 @@ impl World {
     /// Checks that the write of a new version was not acknowledged before, if that does harm.
     pub(crate) fn demand_once(&mut self, key: Key, id: PutId, new: Dot) {
         let is_done = self.history.puts.get(&id).is_some_and(|put| put.end == Some(PutEnd::Ok));
-        if is_done && self.clients.iter().any(|client| client.repeats_harmfully(id)) {
+        // A hedge of the first request may still run there. `checks::winners` tells the attempts apart.
+        let is_racing = self.config.workload == Workload::Racing;
+        if is_done && !is_racing && self.clients.iter().any(|client| client.repeats_harmfully(id)) {
             let what = format!("applied twice: put {id} of key {key} made another version");
             // A hedged retry can reach two coordinators that have both forgotten the write.
             self.duplicates.insert((key, new));

@@ -42,6 +42,8 @@ fn good() -> History {
         has_outdated_ring: false,
         has_found_nothing: false,
         versions: Vec::new(),
+        claimed: Vec::new(),
+        won: None,
         last_minted: Mono(1),
         stamps: (Hlc(0), Hlc(0)),
         volatile: false,

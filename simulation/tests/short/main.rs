@@ -1,6 +1,7 @@
 //! A short run of the simulation, and the negative tests of its checks, for the quick tier.
 
 mod checks;
+mod claims;
 mod damage;
 mod edit_checks;
 mod former_replicas;

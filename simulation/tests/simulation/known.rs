@@ -1,6 +1,7 @@
 //! The known issues, and their page in the manual.
 
 use simulation::checks::known::KnownIssue;
+use simulation::scripted::claims::winner_survives_a_late_write;
 use simulation::{SimConfig, put_ids, run};
 
 const PAGE: &str = include_str!("../../../docs/known-issues.md");
@@ -60,6 +61,12 @@ fn retry_outranks_next_write() {
 fn replaced_value_returns() {
     let name = KnownIssue::ReplacedValueReturns.name();
     assert_eq!(put_ids::duplicate_at_a_fast_clock(), [1, 2], "{name} no longer occurs");
+}
+
+#[test]
+fn late_write_replaces_winner() {
+    let name = KnownIssue::LateWriteReplacesWinner.name();
+    assert!(!winner_survives_a_late_write(true), "{name} no longer occurs");
 }
 
 /// A run of [`SimConfig::starting`] in which one replica is enough for every request.

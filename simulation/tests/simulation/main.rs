@@ -49,6 +49,7 @@ const NOTICED_AT: &[(Mutant, u64)] = &[
     (Mutant::FirstVersionRemembered, 32),
     (Mutant::HintWaitsForAllOwners, 13),
     (Mutant::KeepsEpochOnRemoval, 251),
+    (Mutant::LapsedStampIgnored, 144),
     (Mutant::LeaverDropsAll, 6),
     (Mutant::LeavesUnreserved, 4),
     (Mutant::NewHolderSkipsWalk, 83),
@@ -310,6 +311,11 @@ fn invariants_hold_in_hedging_runs() {
 }
 
 #[test]
+fn invariants_hold_in_racing_runs() {
+    check_kind(&kinds::RACING);
+}
+
+#[test]
 fn invariants_hold_in_runs_with_stalled_edits() {
     check_kind(&kinds::STALLING_EDITS);
 }
@@ -389,6 +395,12 @@ fn every_mutant_is_noticed() {
         Mutant::NewDiskNeverStandsIn,
         Mutant::ConditionTrustsNewDisk,
         Mutant::ChangeTakesFoundGeneration,
+        Mutant::ClaimNeverLapses,
+        Mutant::StalledDiskGrants,
+        Mutant::OnlyQuorumClaimed,
+        Mutant::CreationSparesTombstone,
+        Mutant::MintsOnUnchecked,
+        Mutant::RetryMintsAgain,
     ];
     let has_script = |mutant| scripted.contains(&mutant) || put_ids::catches(mutant);
     for mutant in Mutant::ALL.into_iter().filter(is_chosen).filter(|mutant| !has_script(*mutant)) {

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use dynamo_core::requests::quorum::reported_owners;
 use dynamo_core::versions::messages::replica::{
-    ReplicaOp, ReplicaResult, decode_request, encode_response_with_owners,
+    ReplicaOp, ReplicaResult, Reports, decode_request_with_claims, encode_response_with_reports,
 };
 use dynamo_core::versions::messages::version7::check_reader;
 use dynamo_core::wire::frame::FrameError;
@@ -37,9 +37,12 @@ pub async fn batch(
     let (Parts { headers, .. }, body) = request.into_parts();
     let bodies = if caller.peer().sender.is_some() { &api.record_bodies } else { &api.bodies };
     let held = bodies.read(&headers, body).await?;
-    let ops = decode_request(held.bytes().clone()).map_err(bad_frame)?;
+    let (ops, steps) = decode_request_with_claims(held.bytes().clone()).map_err(bad_frame)?;
     let peer = caller.peer();
     refuse_force_removed(&api.node, peer)?;
+    if !steps.is_empty() {
+        only_nodes(peer)?;
+    }
     let has_merges = ops.iter().any(|op| matches!(op, ReplicaOp::Merge { .. }));
     for op in &ops {
         match op {
@@ -87,12 +90,18 @@ pub async fn batch(
             reported.push(object.clone());
         }
     }
+    let claims = api.node.begin_claims(&ops, steps);
     let results = api.node.apply(ops, terms).await;
+    let claims = api.node.end_claims(claims, &results);
     check_records(&headers, &results)?;
     // Loaded last: a transfer under any later ring finds these writes.
     let view = api.node.view.load();
     let owners = reported.iter().map(|object| reported_owners(view.as_deref(), object)).collect();
-    let frame = encode_response_with_owners(&results, owners).map_err(|error| {
+    response(&results, Reports { owners, claims })
+}
+
+fn response(results: &[ReplicaResult], reports: Reports) -> Result<Response, Problem> {
+    let frame = encode_response_with_reports(results, reports).map_err(|error| {
         if results.len() > 1 && matches!(error, FrameError::HeaderTooLong) {
             return Problem::new(ErrorCode::PayloadTooLarge, "request fewer records at once");
         }

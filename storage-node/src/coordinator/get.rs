@@ -9,12 +9,13 @@ use dynamo_core::repair::admission::Kind;
 use dynamo_core::replica;
 use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::quorum::{
-    GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, ReplicaFailure, ReplicaReply,
-    asks_all,
+    GetEffect, GetEvent, GetFailure, GetOp, GetOutcome, GetPlan, PutLookup, ReplicaFailure,
+    ReplicaReply, asks_all,
 };
 use dynamo_core::requests::write::ReadNeeds;
 use dynamo_core::ring::Role;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::claims::{ClaimStep, KeyClaim};
 use dynamo_core::versions::client_view::{show_custom_expiry, styled_view};
 use dynamo_core::versions::crdt::printing::Style;
 use dynamo_core::versions::messages::coordinate::{Evidence, GetMessage, GetResponse, ReplicaView};
@@ -33,6 +34,7 @@ use crate::freshness::Answers;
 use crate::limits::BACKGROUND_WRITE_TIMEOUT;
 use crate::metrics::RequestEnd;
 use crate::node::{Node, store_code};
+use crate::peers::sender::{Extras, OnClaim};
 use crate::store::preload::Urgency;
 
 /// Handles a client's get.
@@ -149,9 +151,8 @@ pub async fn gather(
         .health
         .with(|h| GetOp::start(&plan, |peer| h.state(peer), |peer| h.hedge_delay(peer), now))?;
     let replied = all.then(|| Answers::of(request.props.n));
-    let put = needs.lookup.map(|lookup| lookup.put);
-    let get =
-        Get { request: Arc::clone(request), op, is_strict: needs.pr > 0, put, begun: now, replied };
+    let (is_strict, lookup) = (needs.pr > 0, needs.lookup);
+    let get = Get { request: Arc::clone(request), op, is_strict, lookup, begun: now, replied };
     let outcome = drive(node, &request.group, get, effects).await?;
     // There is nothing to settle, so do not wait for the lock.
     if outcome.record.versions().nth(1).is_none() {
@@ -166,8 +167,8 @@ struct Get {
     request: Arc<Request>,
     op: GetOp,
     is_strict: bool,
-    /// The put that the other replicas are asked about.
-    put: Option<PutId>,
+    /// Set for the read of a write.
+    lookup: Option<PutLookup>,
     begun: Mono,
     /// The replicas that have replied, for the freshness of reads. `None` if not all were asked
     /// from the start: then the times of the others are not known.
@@ -198,8 +199,11 @@ impl Operation for Get {
 
     fn perform(&mut self, effect: GetEffect, run: &mut Run<Self>) -> impl Future<Output = ()> {
         match effect {
-            GetEffect::Read { node, unless } => self.read(node, (unless, self.put), run),
-            GetEffect::LookUp { node, put } => self.read(node, (None, Some(put)), run),
+            GetEffect::Read { node, unless } => {
+                let put = self.lookup.map(|lookup| lookup.put);
+                self.read(node, (unless, put), self.lookup.and_then(|lookup| lookup.claim), run)
+            }
+            GetEffect::LookUp { node, put } => self.read(node, (None, Some(put)), None, run),
             GetEffect::Answer(outcome) => run.end(Ok(outcome)),
             GetEffect::Fail(failure) => run.end(Err(failure)),
             GetEffect::Repair { node, record } => self.repair(run.node(), node, record),
@@ -222,10 +226,15 @@ impl Get {
         &self,
         from: NodeId,
         (unless, put): (Option<RecordDigest>, Option<PutId>),
+        claim: Option<KeyClaim>,
         run: &Run<Self>,
     ) {
         self.request.timeline.sent(Stage::Read, from, run.node().clock.mono());
         if from == run.node().me {
+            if let Some((claim, put)) = claim.zip(put) {
+                let reply = run.node().take_claim(self.request.object.position(), claim, put);
+                run.raise(GetEvent::Claim { from, reply });
+            }
             return self.read_local(run);
         }
         let object = self.request.object.clone();
@@ -233,7 +242,10 @@ impl Get {
         let reply = Box::new(run.listener(move |result| event_of(from, result)));
         let on_owners =
             self.is_strict.then(|| self.request.on_owners(from, run.listener(GetEvent::Owners)));
-        run.node().peers.send(from, op, self.request.deadline, on_owners, reply);
+        let on_claim =
+            || Box::new(run.listener(move |reply| GetEvent::Claim { from, reply })) as OnClaim;
+        let claim = claim.map(|claim| (ClaimStep::Take(claim), on_claim()));
+        run.node().peers.send(from, op, self.request.deadline, Extras { on_owners, claim }, reply);
     }
 
     /// Reads the replica of this node. If that may take long, the get goes on meanwhile.
@@ -275,7 +287,7 @@ impl Get {
         let op = ReplicaOp::Merge { object, record, hint_for: None, durability, puts };
         let deadline = node.clock.deadline(BACKGROUND_WRITE_TIMEOUT);
         let reply = Box::new(move |_| drop(slice));
-        node.peers.send(to, op, deadline, None, reply);
+        node.peers.send(to, op, deadline, Extras::default(), reply);
     }
 }
 

@@ -12,6 +12,7 @@ use dynamo_core::requests::quorum::{
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
 use dynamo_core::versions::apply::put::Minted;
+use dynamo_core::versions::claims::{ClaimId, ClaimStep};
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult};
 use dynamo_core::versions::record::Record;
 use service_kit::http::error::ErrorCode;
@@ -25,6 +26,7 @@ use super::timeline::Stage;
 use crate::freshness::Answers;
 use crate::limits::{KEEP_HINT_TIME, SIZE_WARNING_INTERVAL};
 use crate::node::{Node, store_code};
+use crate::peers::sender::{Extras, OnClaim};
 use crate::store::put::{PutError, PutProgress, PutRequest, Withdrawal};
 
 /// Events of a put.
@@ -45,18 +47,22 @@ pub async fn write(
     withdrawal: Option<Withdrawal>,
 ) -> Result<(PutOutcome, Arc<Minted>), PutFailure> {
     let (now, bytes) = (node.clock.mono(), command.action.length());
+    let plan = &PutPlan { claim: command.claim.as_deref(), ..plan.clone() };
+    let claim = plan.claim.map(|claim| claim.id);
+    let (durability, is_strict) = (plan.durability, plan.pw > 0);
     let (op, effects) = node.health.with(|h| {
         let hedge_delay = |peer| hedge_delay_with_value(h.hedge_delay(peer), bytes);
         PutOp::start(plan, |peer| h.state(peer), hedge_delay, now)
     })?;
     let put = Put {
         request: Arc::clone(request),
-        durability: plan.durability,
+        durability,
         id: command.put_id,
+        claim,
         command: Some(command),
         withdrawal,
         op,
-        is_strict: plan.pw > 0,
+        is_strict,
         minted: None,
         answered_at: None,
         stored_by: Answers::of(request.props.n),
@@ -69,6 +75,7 @@ struct Put {
     request: Arc<Request>,
     durability: Durability,
     id: PutId,
+    claim: Option<ClaimId>,
     /// Taken by the local write.
     command: Option<PutCommand>,
     withdrawal: Option<Withdrawal>,
@@ -117,6 +124,11 @@ impl Operation for Put {
         if self.is_strict && event == PutEvent::LocalDone {
             self.op.on_event(PutEvent::Owners(self.request.own_owners(node)), |_| false, now);
         }
+        if let Some(id) = self.claim.filter(|_| event == PutEvent::LocalDone)
+            && !node.claims.lock().end(self.request.object.position(), id)
+        {
+            self.op.on_event(PutEvent::Overtaken { from: node.me }, |_| false, now);
+        }
         self.op.on_event(event, |late| node.health.may_bypass(late, now), now)
     }
 
@@ -133,6 +145,10 @@ impl Operation for Put {
             PutEffect::Answer(outcome) => {
                 // The dot is minted before any acknowledgement.
                 let minted = self.minted.clone().expect("an acknowledged put has a dot");
+                if self.claim.is_some() {
+                    let key = self.request.object.position();
+                    run.node().store.dedup_cache().note_success(key, self.id, outcome.hinted > 0);
+                }
                 self.answered_at = Some(run.node().clock.mono());
                 self.note_lag(run.node());
                 run.end(Ok((outcome, minted)));
@@ -213,8 +229,12 @@ impl Put {
         let reply = Box::new(run.listener(move |result| Event::Op(event_of(to, result))));
         let event = |report| Event::Op(PutEvent::Owners(report));
         let on_owners = self.is_strict.then(|| self.request.on_owners(to, run.listener(event)));
+        let overtaken = move |_| Event::Op(PutEvent::Overtaken { from: to });
+        let on_claim = || Box::new(run.listener(overtaken)) as OnClaim;
+        let claim = self.claim.map(|id| (ClaimStep::End(id), on_claim()));
+        let extras = Extras { on_owners, claim };
         self.request.timeline.sent(Stage::Write, to, run.node().clock.mono());
-        run.node().peers.send(to, op, self.op.replication_deadline(), on_owners, reply);
+        run.node().peers.send(to, op, self.op.replication_deadline(), extras, reply);
     }
 
     /// Notes which owners have the put, for a metric only. The state machine decides on the quorum.

@@ -68,6 +68,15 @@ pub fn write_problem(node: &Node, request: &Request, failure: &WriteFailure) -> 
             }
             with_context(problem, node, request, seen)
         }
+        WriteFailure::Busy => {
+            let detail = "other conditional writes have kept the key busy until the timeout";
+            Problem::new(ErrorCode::Conflict, detail)
+        }
+        WriteFailure::Unproven => {
+            let detail = "an earlier attempt is stored, but another write with the same condition \
+                          may have succeeded instead; read the key";
+            Problem::new(ErrorCode::DeadlineExceeded, detail).outcome(Outcome::Unknown)
+        }
         WriteFailure::Touch(refusal) => edit_refused(refusal),
         WriteFailure::OutOfReach => {
             let detail = "no responding replica has all writes that the context covers";
@@ -108,6 +117,10 @@ fn put_problem(node: &Node, request: &Request, failure: &PutFailure) -> Problem 
         PutFailureKind::NotOwner => return not_owner(request),
         PutFailureKind::QuorumUnavailable => {
             Problem::new(ErrorCode::QuorumUnavailable, "too few replicas took the write")
+        }
+        PutFailureKind::Overtaken => {
+            let detail = "too few replicas confirmed that no other conditional write came first";
+            Problem::new(ErrorCode::QuorumUnavailable, detail)
         }
         PutFailureKind::Deadline => {
             Problem::new(ErrorCode::DeadlineExceeded, "too few replicas took the write in time")

@@ -4,25 +4,31 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dynamo_core::entropy::Entropy;
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::LOOKUP_WAIT_MS;
+use dynamo_core::limits::{KEY_CLAIM_TIME, LOOKUP_WAIT_MS};
 use dynamo_core::params::Durability;
 use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::quorum::{GetFailureKind, PutPlan, WriteGoal};
 use dynamo_core::requests::write::{
-    Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
-    Written, quorums_overlap, reaches_owners, step_deadline, withdrawal_time,
+    Now, OwnReplica, ReadNeeds, Release, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp,
+    WritePlan, Written, quorums_overlap, reaches_owners, step_deadline, withdrawal_time,
 };
 use dynamo_core::time::Mono;
 use dynamo_core::versions::apply::command::PutCommand;
+use dynamo_core::versions::claims::ClaimStep;
 use dynamo_core::versions::idempotency::cache::DedupCache;
+use dynamo_core::versions::messages::replica::ReplicaOp;
 use dynamo_core::versions::record::Record;
-use tokio::time::timeout;
+use dynamo_core::versions::record::digest::RecordDigest;
+use service_kit::rng::OsEntropy;
+use tokio::time::{sleep, timeout};
 
 use super::get::gather;
 use super::put;
 use super::request::Request;
 use crate::node::{Node, store_code};
+use crate::peers::sender::{Extras, OnClaim};
 use crate::store::preload::{Access, Urgency};
 use crate::store::put::Withdrawal;
 
@@ -50,31 +56,48 @@ pub(super) async fn run(
     }
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };
     let mut own = Own { node, request };
-    let guard = ExpiryGuard::new(node.status.doubts_clock(), put_plan.w.count(), put_plan.pw);
-    if guard.is_on() && (guard.refuses_action(&write.action) || guard.refuses_record(&own.record()))
-    {
-        return Err(WriteFailure::DoubtedClock);
-    }
     let (mut op, mut effect) = WriteOp::start(write, plan, &mut own, now());
     loop {
+        release(node, request, op.take_release());
         // The other steps are boxed: inline they would enlarge the future of every put.
         let event = match effect {
-            WriteEffect::Read(needs) => Box::pin(read(node, request, needs)).await,
+            WriteEffect::Read(needs) => Ok(Box::pin(read(node, request, needs)).await),
             WriteEffect::Merge { record, precedes_delete } => {
                 // The merge may still happen. It has only what other replicas have stored.
                 let merged = merge(node, request, record, precedes_delete);
-                Box::pin(unless_withdrawn(node, withdraw_at, merged)).await?
+                Box::pin(unless_withdrawn(node, withdraw_at, merged)).await
+            }
+            WriteEffect::Pause(pause) => {
+                Box::pin(sleep(pause)).await;
+                Ok(WriteEvent::Pause)
             }
             WriteEffect::Put(command) => match withdraw_at {
-                Some(at) => Box::pin(put_or_withdraw(node, request, put_plan, command, at)).await?,
-                None => WriteEvent::Put(put::write(node, request, put_plan, command, None).await),
+                Some(at) => Box::pin(put_or_withdraw(node, request, put_plan, command, at)).await,
+                None => {
+                    Ok(WriteEvent::Put(put::write(node, request, put_plan, command, None).await))
+                }
             },
             WriteEffect::Respond(result) => return result,
         };
-        if matches!(&event, WriteEvent::Read(Ok(read)) if guard.refuses_record(&read.record)) {
-            return Err(WriteFailure::DoubtedClock);
-        }
-        effect = op.on_event(event, &mut own, now());
+        effect = match event {
+            Ok(event) => op.on_event(event, &mut own, now()),
+            Err(withdrawn) => op.fail(withdrawn),
+        };
+    }
+}
+
+/// Tells the replicas that a claim was in vain. Nothing waits for that: a claim also lapses.
+fn release(node: &Node, request: &Request, release: Option<Release>) {
+    let Some(Release { id, nodes }) = release else { return };
+    let object = &request.object;
+    node.claims.lock().end(object.position(), id);
+    // Most replicas then reply without their record.
+    let unless = node.store.read_inline(object).ok().flatten().as_ref().map(RecordDigest::of);
+    for peer in nodes.into_iter().filter(|peer| *peer != node.me) {
+        let op = ReplicaOp::Read { object: object.clone(), unless, token: false, put: None };
+        let ignore: OnClaim = Box::new(drop);
+        let extras = Extras { on_owners: None, claim: Some((ClaimStep::Release(id), ignore)) };
+        node.peers.send(peer, op, node.clock.deadline(KEY_CLAIM_TIME), extras, Box::new(drop));
     }
 }
 
@@ -102,6 +125,8 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
         settled: request.view.settled_time(request.object.bucket()),
         cluster_version: request.view.cluster_version(),
+        deadline: request.deadline,
+        guard: ExpiryGuard::new(node.status.doubts_clock(), w, put_plan.pw),
     }
 }
 
@@ -159,6 +184,10 @@ impl OwnReplica for Own<'_> {
 
     fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T {
         work(&mut self.node.store.dedup_cache())
+    }
+
+    fn random(&mut self) -> u64 {
+        OsEntropy.next_u64()
     }
 }
 

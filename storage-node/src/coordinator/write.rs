@@ -161,6 +161,7 @@ fn plan<'r>(
         durability: message.durability.unwrap_or(request.props.durability),
         stand_in: request.is_same_ring(),
         is_conditional: message.condition.is_some(),
+        claim: None,
         replicas: &request.replicas,
         deadline: request.deadline,
     })

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use crate::limits::{HINT_DELIVERY_TIMEOUT, HINT_SLICE_WAIT};
 use crate::node::Node;
+use crate::peers::sender::Extras;
 use crate::put_ids::hand_over::hand_over_more;
 use crate::store::StoreError;
 use crate::store::hints::{Redirect, StoredHint};
@@ -207,6 +208,6 @@ fn send(
         // The receiver is gone if the process stops. The hint stays and is delivered later.
         acked.send(matches!(result, Ok(ReplicaResult::Merged))).ok();
     });
-    node.peers.send(target, op, deadline, None, reply);
+    node.peers.send(target, op, deadline, Extras::default(), reply);
     answer
 }

@@ -10,6 +10,7 @@
 
 pub mod age_guard;
 pub mod health;
+mod lane;
 pub mod probe;
 pub mod sender;
 pub mod times;

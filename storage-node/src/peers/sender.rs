@@ -1,28 +1,28 @@
 //! Sends replica operations to the peers. While a message to one peer is in flight, further
 //! operations for it gather and share the next message: a group commit for the network. Only if
 //! many have gathered is another message sent before the first is answered, at most
-//! [`PEER_REQUESTS_MAX`]. Reads and writes use separate messages, so that no read waits for a sync.
+//! [`crate::limits::PEER_REQUESTS_MAX`]. Reads and writes use separate messages, so that no read waits for a sync.
 //!
 //! Every operation gets exactly one reply: the peer's response, or the failure. The sender never
 //! retries. The caller chooses the next node.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use dynamo_core::id::NodeId;
-use dynamo_core::limits::REPLICA_BATCH_MAX;
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::requests::failure_detector::FailureKind;
 use dynamo_core::requests::quorum::ReplicaFailure;
 use dynamo_core::ring::RingVersion;
 use dynamo_core::time::Mono;
+use dynamo_core::versions::claims::{ClaimReply, ClaimStep};
 use dynamo_core::versions::messages::placement::Placement;
 use dynamo_core::versions::messages::replica::{
-    OwnerLists, REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, decode_response_with_owners,
-    encode_request,
+    REPLICA_BATCH_PATH, ReplicaOp, ReplicaResult, Reports, decode_response_with_reports,
+    encode_request_with_claims,
 };
 use dynamo_core::wire::frame::{FRAME_CONTENT_TYPE, FrameError};
 use dynamo_core::wire::headers::{BUCKETS_CHANGED, REPORT_OWNERS, RING_VERSION};
@@ -39,9 +39,8 @@ use tracing::Span;
 
 use super::age_guard::AgeGuard;
 use super::health::PeerHealth;
-use crate::limits::{
-    PEER_BATCH_BYTES_MAX, PEER_GATHER_BYTES, PEER_GATHER_OPS, PEER_QUEUE_MAX, PEER_REQUESTS_MAX,
-};
+use super::lane::{Lane, Pending, payload_bytes};
+use crate::limits::PEER_QUEUE_MAX;
 use crate::metrics::PeerMetricsSet;
 
 /// Callback for the end of one operation. Must not block.
@@ -50,70 +49,18 @@ pub type Reply = Box<dyn FnOnce(Result<ReplicaResult, ReplicaFailure>) + Send>;
 /// Callback for the key's owners in the peer's ring. It runs before the [`Reply`], if at all.
 pub type OnOwners = Box<dyn FnOnce(Placement) + Send>;
 
+/// Callback for a reply to a claim step, unless that is the default. It runs before the [`Reply`].
+pub type OnClaim = Box<dyn FnOnce(ClaimReply) + Send>;
+
+/// What a request needs from an operation, beyond its result.
+#[derive(Default)]
+pub struct Extras {
+    pub on_owners: Option<OnOwners>,
+    pub claim: Option<(ClaimStep, OnClaim)>,
+}
+
 /// The header with the version of the ring that a message was made with.
 const X_ATOLL_RING: HeaderName = HeaderName::from_static(RING_VERSION);
-
-struct Pending {
-    op: ReplicaOp,
-    deadline: Mono,
-    reply: Reply,
-    on_owners: Option<OnOwners>,
-    /// The span of the operation in its request's trace, if that is recorded.
-    span: Option<Span>,
-}
-
-impl Pending {
-    /// Ends the operation: marks its trace and calls its callback.
-    fn end(self, result: Result<ReplicaResult, ReplicaFailure>) {
-        if let (Some(span), Err(_)) = (&self.span, &result) {
-            trace::fail(span);
-        }
-        (self.reply)(result);
-    }
-}
-
-#[derive(Default)]
-struct Lane {
-    pending: VecDeque<Pending>,
-    /// Bytes of the pending operations.
-    bytes: usize,
-    /// Messages of this lane in flight.
-    in_flight: usize,
-}
-
-impl Lane {
-    /// True if the pending operations should be sent now. `others` is the number of other messages
-    /// in flight.
-    fn is_due(&self, others: usize) -> bool {
-        let much = self.pending.len() >= PEER_GATHER_OPS || self.bytes >= PEER_GATHER_BYTES;
-        others == 0 || (much && others < PEER_REQUESTS_MAX)
-    }
-
-    /// Takes the next batch, and the operations whose deadline has passed. An empty batch ends the
-    /// sender. This is counted under the same lock, so no operation is left without a sender. If a
-    /// sender ends and leaves some operations, another sender is running.
-    fn take(&mut self, now: Mono) -> (Vec<Pending>, Vec<Pending>) {
-        let mut batch = Vec::with_capacity(self.pending.len().min(REPLICA_BATCH_MAX));
-        let (mut expired, mut bytes) = (Vec::new(), 0usize);
-        let due = self.is_due(self.in_flight.saturating_sub(1));
-        while let Some(next) = self.pending.front().filter(|_| due) {
-            if next.deadline > now {
-                bytes = bytes.saturating_add(payload_bytes(&next.op));
-                let full = batch.len() >= REPLICA_BATCH_MAX || bytes > PEER_BATCH_BYTES_MAX;
-                if full && !batch.is_empty() {
-                    break;
-                }
-            }
-            let Some(next) = self.pending.pop_front() else { break };
-            self.bytes = self.bytes.saturating_sub(payload_bytes(&next.op));
-            if next.deadline > now { &mut batch } else { &mut expired }.push(next);
-        }
-        if batch.is_empty() {
-            self.in_flight = self.in_flight.saturating_sub(1);
-        }
-        (batch, expired)
-    }
-}
 
 #[derive(Default)]
 struct Peer {
@@ -189,14 +136,7 @@ impl Peers {
     }
 
     /// Queues an operation for `node`. `reply` is called by `deadline` or soon after.
-    pub fn send(
-        &self,
-        node: NodeId,
-        op: ReplicaOp,
-        deadline: Mono,
-        on_owners: Option<OnOwners>,
-        reply: Reply,
-    ) {
+    pub fn send(&self, node: NodeId, op: ReplicaOp, deadline: Mono, extras: Extras, reply: Reply) {
         let kind = match op {
             ReplicaOp::Read { .. } => LaneKind::Reads,
             ReplicaOp::Merge { .. } => LaneKind::Writes,
@@ -211,7 +151,7 @@ impl Peers {
         }
         let span = trace::message_span(kind.as_str(), node);
         lane.bytes = lane.bytes.saturating_add(payload_bytes(&op));
-        lane.pending.push_back(Pending { op, deadline, reply, on_owners, span });
+        lane.pending.push_back(Pending { op, deadline, reply, extras, span });
         if !lane.is_due(lane.in_flight) {
             return;
         }
@@ -263,25 +203,36 @@ impl Inner {
         self.metrics.batch_ops.observe(batch.len() as f64);
         let sent = self.clock.mono();
         let deadline = batch.iter().map(|pending| pending.deadline).max().unwrap_or(sent);
-        let body = encode_request(batch.iter().map(|pending| &pending.op));
+        let steps = batch.iter().enumerate();
+        let steps = steps.filter_map(|(place, it)| Some((place, it.extras.claim.as_ref()?.0)));
+        let ops = batch.iter().map(|pending| &pending.op);
+        let body = encode_request_with_claims(ops, steps.collect());
         // A message belongs to only one trace, so it uses the trace of its first recorded
         // operation.
         let span = batch.iter().find_map(|pending| pending.span.clone());
-        let is_strict = batch.iter().any(|pending| pending.on_owners.is_some());
+        let is_strict = batch.iter().any(|pending| pending.extras.on_owners.is_some());
         match self.exchange(node, body, batch.len(), is_strict, deadline, span).await {
-            Ok((results, owners)) => {
+            Ok((results, Reports { owners, claims })) => {
                 let latency = self.clock.mono().since(sent);
                 self.health.on_success(node, self.clock.mono(), latency);
                 let alone = batch.len() == 1;
                 let mut owners = owners.into_iter();
-                for (mut pending, result) in batch.into_iter().zip(results) {
+                let mut claims = claims.into_iter().peekable();
+                for (place, (mut pending, result)) in batch.into_iter().zip(results).enumerate() {
                     let owners = owners.next();
+                    let claim = claims.next_if(|(of, _)| *of == place);
                     if !alone && is_too_large(&result) {
                         // The responses to the other operations left no room for this one.
                         Box::pin(self.deliver(node, vec![pending])).await;
                     } else {
-                        if let Some((report, owners)) = pending.on_owners.take().zip(owners) {
+                        if let Some((report, owners)) = pending.extras.on_owners.take().zip(owners)
+                        {
                             report(owners);
+                        }
+                        if let Some(((_, report), (_, reply))) =
+                            pending.extras.claim.take().zip(claim)
+                        {
+                            report(reply);
                         }
                         pending.end(Ok(result));
                     }
@@ -311,7 +262,7 @@ impl Inner {
         is_strict: bool,
         deadline: Mono,
         span: Option<Span>,
-    ) -> Result<(Vec<ReplicaResult>, OwnerLists), ReplicaFailure> {
+    ) -> Result<(Vec<ReplicaResult>, Reports), ReplicaFailure> {
         let refused = |code: ErrorCode| ReplicaFailure::Refused(code.as_str().to_owned());
         let body = body.map_err(|error| {
             if ops > 1 && matches!(error, FrameError::HeaderTooLong) {
@@ -324,7 +275,7 @@ impl Inner {
         let answer = self.post(node, body, is_strict, deadline, span).await;
         let waited = self.clock.mono().since(started);
         let answer = answer.map_err(|error| self.judge(node, &error, waited))?;
-        decode_response_with_owners(answer, ops).map_err(|error| {
+        decode_response_with_reports(answer, ops).map_err(|error| {
             tracing::warn!(%error, host = host_name(node), %node, "a peer's response does not match the request");
             refused(ErrorCode::BadFrame)
         })
@@ -417,65 +368,4 @@ pub(crate) enum SendError {
 fn is_too_large(result: &ReplicaResult) -> bool {
     let ReplicaResult::Refused { code } = result else { return false };
     code == ErrorCode::PayloadTooLarge.as_str()
-}
-
-fn payload_bytes(op: &ReplicaOp) -> usize {
-    match op {
-        ReplicaOp::Merge { object, record, .. } => object.key().len() + record.payload_bytes(),
-        ReplicaOp::Read { object, .. } => object.key().len(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use dynamo_core::key::ObjectKey;
-
-    use super::*;
-
-    fn read(lane: &mut Lane, deadline: Mono) {
-        let object = ObjectKey::parse("b", "k").unwrap();
-        let op = ReplicaOp::Read { object, unless: None, token: false, put: None };
-        lane.bytes += payload_bytes(&op);
-        lane.pending.push_back(Pending {
-            op,
-            deadline,
-            reply: Box::new(|_| {}),
-            on_owners: None,
-            span: None,
-        });
-    }
-
-    #[test]
-    fn second_message_is_sent_only_for_many_or_large_operations() {
-        let cases = [
-            (1, 0, 0, true),
-            (1, 0, 1, false),
-            (PEER_GATHER_OPS - 1, 0, 1, false),
-            (PEER_GATHER_OPS, 0, 1, true),
-            (1, PEER_GATHER_BYTES, 1, true),
-            (PEER_GATHER_OPS, PEER_GATHER_BYTES, PEER_REQUESTS_MAX, false),
-        ];
-        for (ops, more_bytes, others, due) in cases {
-            let mut lane = Lane::default();
-            (0..ops).for_each(|_| read(&mut lane, Mono(9)));
-            lane.bytes += more_bytes;
-            assert_eq!(lane.is_due(others), due, "{ops} operations beside {others} messages");
-        }
-    }
-
-    #[test]
-    fn no_operation_is_left_without_a_sender() {
-        let mut lane = Lane { in_flight: 2, ..Lane::default() };
-        (0..3).for_each(|_| read(&mut lane, Mono(9)));
-        // Too few operations for two senders: the first one to return leaves them to the other.
-        assert!(lane.take(Mono(0)).0.is_empty());
-        assert_eq!((lane.pending.len(), lane.in_flight), (3, 1));
-        let (batch, expired) = lane.take(Mono(0));
-        assert_eq!((batch.len(), expired.len(), lane.bytes), (3, 0, 0));
-        // An expired operation is not sent, and the last sender ends.
-        read(&mut lane, Mono(1));
-        let (batch, expired) = lane.take(Mono(2));
-        assert_eq!((batch.len(), expired.len()), (0, 1));
-        assert_eq!((lane.bytes, lane.in_flight), (0, 0));
-    }
 }

@@ -20,6 +20,7 @@ use tokio::task::spawn_blocking;
 
 use crate::limits::{HAND_OVER_OPS_MAX, HAND_OVER_TIMEOUT};
 use crate::node::Node;
+use crate::peers::sender::Extras;
 use crate::store::{Store, StoreError};
 
 /// The ids of one operation.
@@ -94,6 +95,6 @@ fn send(node: &Node, view: &ClusterView, page: &Page) -> oneshot::Receiver<bool>
         // Nobody waits any more if an earlier page has failed.
         stored.send(matches!(result, Ok(ReplicaResult::Merged))).ok();
     });
-    node.peers.send(owner, op, node.clock.deadline(HAND_OVER_TIMEOUT), None, reply);
+    node.peers.send(owner, op, node.clock.deadline(HAND_OVER_TIMEOUT), Extras::default(), reply);
     response
 }

@@ -10,7 +10,7 @@ use crate::membership::settled_times::SettledTimes;
 use crate::time::WallMs;
 
 impl ClusterView {
-    fn is_shared(&self, bucket: &Bucket) -> bool {
+    pub fn is_shared(&self, bucket: &Bucket) -> bool {
         self.links().next().is_some() && !self.class(bucket).is_local()
     }
 

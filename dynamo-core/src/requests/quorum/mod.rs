@@ -6,6 +6,7 @@
 //! | [`get_op`] | one get: nodes to ask, time to respond, proof of absence, replicas to repair |
 //! | [`put_op`] | one put: nodes to send to, fallbacks, hints, time to respond |
 //! | [`other_rings`] | strict quorums while nodes use different rings |
+//! | `claims` | the majority that holds the claim of a conditional write |
 //! | [`report`] | the result of each replica, for responses and refusals |
 //!
 //! Replies are counted by *place*. A place is a node that should have the replica, or a fallback
@@ -21,6 +22,7 @@
 //! Not here: reachability ([`crate::requests::failure_detector`]), merging at a replica
 //! ([`crate::versions::apply::put`]), the transport.
 
+mod claims;
 pub mod get_op;
 mod invariants;
 pub mod other_rings;
@@ -29,6 +31,7 @@ pub mod put_op;
 pub mod report;
 pub mod tally;
 
+pub use claims::Grants;
 pub use get_op::{
     GetEffect, GetEvent, GetFailure, GetFailureKind, GetOp, GetOutcome, GetPlan, PutLookup,
     ReplicaReply, asks_all,

@@ -220,9 +220,12 @@ impl<T> Participants<T> {
         self.asks.iter().filter(planned).map(|ask| ask.node).collect()
     }
 
-    /// Number of nodes that were asked.
-    pub(super) fn asked(&self) -> usize {
-        self.asks.iter().filter(|ask| !matches!(ask.progress, Progress::Planned)).count()
+    /// The nodes that were asked.
+    pub(super) fn asked(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.asks
+            .iter()
+            .filter(|ask| !matches!(ask.progress, Progress::Planned))
+            .map(|ask| ask.node)
     }
 
     /// Forgets the nodes that were not asked.

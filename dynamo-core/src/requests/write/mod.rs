@@ -8,7 +8,7 @@
 //! A write reads once and puts once. The read ([`super::quorum::GetOp`]) also asks the replicas
 //! whether they remember another attempt; `needs.rs` says which writes read, and how much. If the
 //! read fails, the write is not applied, unless it is a plain put that needs only one copy. A touch
-//! may end after its read (`renewal.rs`).
+//! may end after its read (`renewal.rs`). A conditional write reads until it holds the key (`claiming.rs`).
 //!
 //! In a last-write-wins bucket, a write has a proposed rank; [`crate::versions::lww::proposal`]
 //! states the invariants. If the store refuses the rank, the write ends with a report to its
@@ -20,6 +20,7 @@
 //! Not here: the messages to the replicas ([`super::quorum`]), and the new version
 //! ([`crate::versions::apply::put`]).
 
+mod claiming;
 mod command;
 mod needs;
 mod op;
@@ -28,10 +29,13 @@ mod renewal;
 mod withdrawal;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+pub use self::claiming::Release;
 pub use self::op::WriteOp;
 pub use self::proposer::Proposer;
 pub use self::withdrawal::{step_deadline, withdrawal_time};
+use super::expiry_guard::ExpiryGuard;
 use super::failure_detector::PeerState;
 use super::quorum::{
     GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
@@ -107,6 +111,9 @@ pub struct WritePlan {
     /// The settled time of the bucket.
     pub settled: WallMs,
     pub cluster_version: ClusterVersion,
+    /// Deadline of the response.
+    pub deadline: Mono,
+    pub guard: ExpiryGuard,
 }
 
 /// True if the `w` replicas that respond to the node `me` can be expected to include one of the
@@ -151,6 +158,9 @@ pub trait OwnReplica {
 
     /// Runs `work` with exclusive access to the node's deduplication cache.
     fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T;
+
+    /// 64 random bits.
+    fn random(&mut self) -> u64;
 }
 
 /// The requirements of a read.
@@ -176,7 +186,10 @@ pub enum WriteEffect {
     /// Merge `record` into the local replica, without a sync. If a delete of its versions follows,
     /// a full disk must take it too.
     Merge { record: Record, precedes_delete: bool },
-    /// Run a [`super::quorum::PutOp`].
+    /// Wait for this time.
+    Pause(Duration),
+    /// Run a [`super::quorum::PutOp`], with the claim of the command. If there is one, note a success
+    /// [in the cache](DedupCache::note_success), even if nobody waits for the response any more.
     Put(PutCommand),
     /// Respond to the client.
     Respond(Result<Written, WriteFailure>),
@@ -188,6 +201,7 @@ pub enum WriteEvent {
     Read(Result<GetOutcome, GetFailure>),
     /// The error is the code of the store's refusal.
     Merge(Result<(), String>),
+    Pause,
     Put(Result<(PutOutcome, Arc<Minted>), PutFailure>),
 }
 
@@ -204,7 +218,8 @@ pub struct Written {
     pub is_skipped: bool,
 }
 
-/// The reason why a write is refused. Only after [`Self::Put`] may it have been applied.
+/// The reason why a write is refused. Only after [`Self::Put`] and [`Self::Unproven`] may it have been
+/// applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteFailure {
     /// The read before the put has failed.
@@ -214,6 +229,10 @@ pub enum WriteFailure {
         seen: Box<Record>,
         failed: ConditionFailed,
     },
+    /// Other conditional writes have held the key until the deadline.
+    Busy,
+    /// An earlier attempt of the conditional write is stored, but another write may have won against it.
+    Unproven,
     /// There is no value that can be touched.
     Touch(EditRefusal),
     /// No replica that answers has all that the context of a removal has seen.
@@ -280,12 +299,13 @@ impl WriteFailure {
     pub fn may_differ_elsewhere(&self) -> bool {
         match self {
             Self::Condition { .. } | Self::Touch(_) | Self::Outranked(_) => false,
+            Self::Busy | Self::Unproven => false,
             Self::Read(read) => read.kind != GetFailureKind::Deadline,
             Self::OutOfReach | Self::DoubtedClock => true,
             Self::Store(code) => code != STORE_DEADLINE,
             Self::Put(put) => match &put.kind {
                 PutFailureKind::NotOwner | PutFailureKind::Deadline => false,
-                PutFailureKind::QuorumUnavailable => true,
+                PutFailureKind::QuorumUnavailable | PutFailureKind::Overtaken => true,
                 PutFailureKind::Local(LocalFailure::Store { code }) => code != STORE_DEADLINE,
                 PutFailureKind::Local(LocalFailure::Refused(refusal)) => matches!(
                     refusal,
@@ -299,6 +319,7 @@ impl WriteFailure {
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Put(put) => put.outcome,
+            Self::Unproven => Outcome::Unknown,
             _ => Outcome::NotApplied,
         }
     }

@@ -63,6 +63,7 @@ mod tests {
             durability: Durability::Fsync,
             stand_in: false,
             is_conditional: false,
+            claim: None,
             replicas: &replicas,
             deadline: Mono(0).plus(Duration::from_secs(2)),
         };

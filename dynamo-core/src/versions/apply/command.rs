@@ -4,6 +4,7 @@ use crate::id::{KeyHash, PutId};
 use crate::params::Reconciliation;
 use crate::time::WallMs;
 use crate::versions::apply::delete_wins::DeleteRule;
+use crate::versions::claims::HeldClaim;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::rank::Rank;
@@ -119,6 +120,8 @@ pub struct PutCommand {
     pub replicated: Option<Box<Dvv>>,
     /// What the read of a change or a touch has found, in a last-write-wins bucket.
     pub base: Option<Box<Base>>,
+    /// The claim of a conditional write.
+    pub claim: Option<Box<HeldClaim>>,
     /// The reconciliation of this bucket.
     pub reconciliation: Reconciliation,
     pub deletes: DeleteRule,
@@ -141,6 +144,7 @@ impl PutCommand {
             is_hinted: false,
             replicated: None,
             base: None,
+            claim: None,
             reconciliation: Reconciliation::Siblings,
             deletes: DeleteRule::default(),
             settled: WallMs::default(),

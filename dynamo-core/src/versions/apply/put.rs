@@ -7,6 +7,7 @@ use crate::time::WallMs;
 use crate::versions::apply::accepted::Accepted;
 use crate::versions::apply::command::{Action, PutCommand};
 use crate::versions::apply::{crdt, delete_wins, edit, expansion, last_write, siblings};
+use crate::versions::claims::Basis;
 use crate::versions::clock::actor::{Actor, lost_epoch};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::{Dvv, Run};
@@ -107,7 +108,7 @@ pub enum PutRefusal {
     /// The proposed rank must be above this one ([`crate::versions::lww::proposal`]).
     #[error("a later version is stored")]
     Outranked(Rank),
-    /// A put or delete of this rank has arrived since the read of a change or a touch.
+    /// A write of this rank has arrived since the read of a change, a touch or a conditional write.
     #[error("the value has been replaced")]
     Replaced(Rank),
     /// The put id was used before with other content.
@@ -147,6 +148,10 @@ pub fn coordinate_put_in(
     puts: PutsOf<'_>,
     now: WallMs,
 ) -> Result<Minted, PutRefusal> {
+    let basis = command.claim.as_ref().map(|claim| &claim.basis);
+    if matches!(basis, Some(Basis::Checked(clock)) if !clock.descends(local.clock())) {
+        return Err(PutRefusal::Replaced(local.rank()));
+    }
     let plain = (command.reconciliation == Reconciliation::Siblings).then(|| local.as_siblings());
     let local = plain.as_deref().unwrap_or(local);
     let expanded = expansion::expanded(local, command);
@@ -154,6 +159,9 @@ pub fn coordinate_put_in(
     let request = command.action.fingerprint();
     if let Some(minted) = replayed(local, command, request, puts, now)? {
         return Ok(minted);
+    }
+    if basis == Some(&Basis::Replay) {
+        return Err(PutRefusal::Replaced(local.rank()));
     }
 
     // `None` if the version is made from the stored one.

@@ -1,5 +1,5 @@
 //! `If-Match` and `If-None-Match`: preconditions on the current version set. The coordinator checks
-//! them against its read quorum, so with concurrent puts they are best effort, not a lock.
+//! them against its read quorum. A [claim](super::claims) keeps other conditional writes away until its own is stored.
 //!
 //! A condition is about the first attempt of a put. A retry of an applied put passes, whatever
 //! versions are there by now. The put has changed the very state that its condition is about, and a

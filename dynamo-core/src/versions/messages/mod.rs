@@ -11,6 +11,7 @@
 pub mod coordinate;
 pub mod operations;
 pub mod placement;
+mod recent_puts;
 pub mod record;
 pub mod replica;
 pub mod version7;

@@ -2,23 +2,21 @@
 //! message to a peer is in flight, further operations for that peer gather for the next one, as a
 //! group commit gathers writes.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::id::{ActorId, NodeId, PutId};
+use super::recent_puts::{AppliedDto, alias_of, puts_from_wire};
+pub use super::recent_puts::{PutsByKey, RecentPuts};
+use crate::id::{NodeId, PutId};
 use crate::key::ObjectKey;
-use crate::limits::{FORWARDED_IDS_MAX, REPLICA_BATCH_MAX};
+use crate::limits::REPLICA_BATCH_MAX;
 use crate::params::Durability;
-use crate::versions::clock::dot::Dot;
-use crate::versions::clock::hlc::Hlc;
+use crate::versions::claims::{ClaimReply, ClaimStep};
 use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::messages::placement::{self, Placement};
 use crate::versions::messages::record::{RecordDto, record_from_wire, record_to_wire};
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
-use crate::versions::record::fingerprint::Fingerprint;
 use crate::wire::frame::{FrameError, decode_frame, encode_frame};
 
 /// `POST` of a frame of operations ([`encode_request`]); returns a frame of results.
@@ -27,6 +25,17 @@ pub const REPLICA_BATCH_PATH: &str = "/v1/replica/batch";
 /// The owners of each operation's key, if the request has
 /// [`REPORT_OWNERS`](crate::wire::headers::REPORT_OWNERS).
 pub type OwnerLists = Vec<Placement>;
+
+/// The claim steps of a request, each with the place of its operation, in that order.
+pub type ClaimSteps = Vec<(usize, ClaimStep)>;
+
+/// What a response has beside its results.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Reports {
+    pub owners: OwnerLists,
+    /// The replies to the [`ClaimSteps`] that are not the default.
+    pub claims: Vec<(usize, ClaimReply)>,
+}
 
 /// One operation on a replica.
 #[derive(Debug, Clone, PartialEq)]
@@ -41,7 +50,7 @@ pub enum ReplicaOp {
         /// Durability that the acknowledgement must have.
         durability: Durability,
         /// Puts that the record does not show, as the sender remembers them; at most
-        /// [`FORWARDED_IDS_MAX`].
+        /// [`crate::limits::FORWARDED_IDS_MAX`].
         puts: Vec<(PutId, AppliedPut)>,
     },
     /// Read the replica of `object`, including hints that are held for other nodes.
@@ -148,6 +157,8 @@ enum OpName {
 #[derive(Serialize, Deserialize)]
 struct RequestDto {
     ops: Vec<OpDto>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    claims: ClaimSteps,
 }
 
 /// All results in one struct, as [`OpDto`].
@@ -197,77 +208,6 @@ impl ResultDto {
     }
 }
 
-/// A remembered put: node, epoch and counter of its dot, and the exact fingerprint of its content
-/// as 32 hexadecimal digits. Its stamp follows if it has one.
-#[derive(Serialize, Deserialize)]
-struct AppliedDto(
-    NodeId,
-    u64,
-    u64,
-    RecordDigest,
-    #[serde(default, skip_serializing_if = "Option::is_none")] Option<u64>,
-);
-
-impl From<AppliedPut> for AppliedDto {
-    fn from(put: AppliedPut) -> Self {
-        let Dot { actor, counter } = put.dot;
-        let stamp = Some(put.stamp.0).filter(|stamp| *stamp != 0);
-        Self(actor.node, actor.epoch, counter, RecordDigest(put.content.exact), stamp)
-    }
-}
-
-impl AppliedDto {
-    fn read(self, alias: Option<RecordDigest>) -> Result<AppliedPut, FrameError> {
-        let Self(node, epoch, counter, exact, stamp) = self;
-        let stamp = Hlc(stamp.unwrap_or_default());
-        if counter == 0 || !stamp.is_valid() {
-            return Err(FrameError::Body);
-        }
-        let dot = Dot { actor: ActorId { node, epoch }, counter };
-        let content = Fingerprint { exact: exact.0, canonical: alias.unwrap_or(exact).0 };
-        Ok(AppliedPut { dot, content, stamp })
-    }
-}
-
-/// Up to [`FORWARDED_IDS_MAX`] cached puts of one object. They accompany its record to another replica
-/// or region, so that a retry is recognized there.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(into = "RecentDto", try_from = "RecentDto")]
-pub struct RecentPuts(pub Vec<(PutId, AppliedPut)>);
-
-/// The [`RecentPuts`] of those records in a batch that have any.
-pub type PutsByKey = BTreeMap<ObjectKey, RecentPuts>;
-
-#[derive(Serialize, Deserialize)]
-struct RecentDto(Vec<(PutId, AppliedDto, Option<RecordDigest>)>);
-
-impl RecentPuts {
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-}
-
-impl From<RecentPuts> for RecentDto {
-    fn from(RecentPuts(puts): RecentPuts) -> Self {
-        Self(puts.into_iter().map(|(id, put)| (id, put.into(), alias_of(put))).collect())
-    }
-}
-
-impl TryFrom<RecentDto> for RecentPuts {
-    type Error = FrameError;
-
-    fn try_from(RecentDto(all): RecentDto) -> Result<Self, FrameError> {
-        let (puts, aliases): (_, Vec<_>) =
-            all.into_iter().map(|(id, put, alias)| ((id, put), alias)).unzip();
-        puts_from_wire(puts, &aliases).map(Self)
-    }
-}
-
-/// The alias of a put, which has a field of its own beside [`AppliedDto`].
-fn alias_of(put: AppliedPut) -> Option<RecordDigest> {
-    put.content.alias().map(RecordDigest)
-}
-
 #[derive(Serialize, Deserialize)]
 struct ResponseDto {
     results: Vec<ResultDto>,
@@ -276,6 +216,8 @@ struct ResponseDto {
     /// Absent unless a key moves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     holders: Vec<Vec<NodeId>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    claims: Vec<(usize, ClaimReply)>,
 }
 
 /// Encodes up to [`REPLICA_BATCH_MAX`] operations as one frame.
@@ -284,15 +226,31 @@ struct ResponseDto {
 pub fn encode_request<'a>(
     ops: impl IntoIterator<Item = &'a ReplicaOp>,
 ) -> Result<Bytes, FrameError> {
+    encode_request_with_claims(ops, Vec::new())
+}
+
+/// As [`encode_request`], for operations of conditional writes.
+pub fn encode_request_with_claims<'a>(
+    ops: impl IntoIterator<Item = &'a ReplicaOp>,
+    claims: ClaimSteps,
+) -> Result<Bytes, FrameError> {
     let mut parts = Vec::new();
     let ops = ops.into_iter().map(|op| op_to_wire(op, &mut parts)).collect();
-    encode_frame(&RequestDto { ops }, &parts)
+    encode_frame(&RequestDto { ops, claims }, &parts)
 }
 
 /// Decodes a frame of operations.
 pub fn decode_request(message: Bytes) -> Result<Vec<ReplicaOp>, FrameError> {
-    let (RequestDto { ops }, mut parts) = decode_frame(message)?;
-    if ops.len() > REPLICA_BATCH_MAX {
+    Ok(decode_request_with_claims(message)?.0)
+}
+
+/// As [`decode_request`], with the claim steps.
+pub fn decode_request_with_claims(
+    message: Bytes,
+) -> Result<(Vec<ReplicaOp>, ClaimSteps), FrameError> {
+    let (RequestDto { ops, claims }, mut parts) = decode_frame(message)?;
+    let is_valid = |step: &_| !matches!(step, ClaimStep::Take(claim) if !claim.stamp.is_valid());
+    if ops.len() > REPLICA_BATCH_MAX || !are_in_place(&claims, ops.len(), is_valid) {
         return Err(FrameError::Body);
     }
     let mut decoded = Vec::with_capacity(ops.len());
@@ -312,7 +270,13 @@ pub fn decode_request(message: Bytes) -> Result<Vec<ReplicaOp>, FrameError> {
         });
     }
     parts.finish()?;
-    Ok(decoded)
+    Ok((decoded, claims))
+}
+
+/// True if the `items` are valid, and belong to different ones of `count` operations, in their order.
+fn are_in_place<T>(items: &[(usize, T)], count: usize, is_valid: impl Fn(&T) -> bool) -> bool {
+    items.is_sorted_by(|one, next| one.0 < next.0)
+        && items.iter().all(|(place, item)| *place < count && is_valid(item))
 }
 
 /// Encodes the results, one per operation, in their order.
@@ -321,13 +285,13 @@ pub fn decode_request(message: Bytes) -> Result<Vec<ReplicaOp>, FrameError> {
 pub fn encode_response<'a>(
     results: impl IntoIterator<Item = &'a ReplicaResult>,
 ) -> Result<Bytes, FrameError> {
-    encode_response_with_owners(results, Vec::new())
+    encode_response_with_reports(results, Reports::default())
 }
 
-/// As [`encode_response`], with the owners of each key.
-pub fn encode_response_with_owners<'a>(
+/// As [`encode_response`], with its reports.
+pub fn encode_response_with_reports<'a>(
     results: impl IntoIterator<Item = &'a ReplicaResult>,
-    owners: OwnerLists,
+    Reports { owners, claims }: Reports,
 ) -> Result<Bytes, FrameError> {
     let mut parts = Vec::new();
     let results = results
@@ -362,22 +326,25 @@ pub fn encode_response_with_owners<'a>(
         })
         .collect();
     let (owners, holders) = placement::to_wire(owners);
-    encode_frame(&ResponseDto { results, owners, holders }, &parts)
+    encode_frame(&ResponseDto { results, owners, holders, claims }, &parts)
 }
 
 /// Decodes a frame of results.
 pub fn decode_response(message: Bytes, expected: usize) -> Result<Vec<ReplicaResult>, FrameError> {
-    Ok(decode_response_with_owners(message, expected)?.0)
+    Ok(decode_response_with_reports(message, expected)?.0)
 }
 
-/// As [`decode_response`], with the owners of each key.
-pub fn decode_response_with_owners(
+/// As [`decode_response`], with its reports.
+pub fn decode_response_with_reports(
     message: Bytes,
     expected: usize,
-) -> Result<(Vec<ReplicaResult>, OwnerLists), FrameError> {
-    let (ResponseDto { results, owners, holders }, mut parts) = decode_frame(message)?;
+) -> Result<(Vec<ReplicaResult>, Reports), FrameError> {
+    let (ResponseDto { results, owners, holders, claims }, mut parts) = decode_frame(message)?;
     let owners = placement::from_wire(owners, holders)?;
-    if results.len() != expected || ![0, expected].contains(&owners.len()) {
+    if results.len() != expected
+        || ![0, expected].contains(&owners.len())
+        || !are_in_place(&claims, expected, |reply| reply.lapsed.is_valid())
+    {
         return Err(FrameError::Body);
     }
     let mut decoded = Vec::with_capacity(results.len());
@@ -407,7 +374,7 @@ pub fn decode_response_with_owners(
         });
     }
     parts.finish()?;
-    Ok((decoded, owners))
+    Ok((decoded, Reports { owners, claims }))
 }
 
 fn op_to_wire(op: &ReplicaOp, parts: &mut Vec<Bytes>) -> OpDto {
@@ -456,18 +423,6 @@ fn op_to_wire(op: &ReplicaOp, parts: &mut Vec<Bytes>) -> OpDto {
             }
         }
     }
-}
-
-fn puts_from_wire(
-    forwarded_ids: Vec<(PutId, AppliedDto)>,
-    aliases: &[Option<RecordDigest>],
-) -> Result<Vec<(PutId, AppliedPut)>, FrameError> {
-    if forwarded_ids.len() > FORWARDED_IDS_MAX {
-        return Err(FrameError::Body);
-    }
-    let aliases = aliases.iter().copied().chain(std::iter::repeat(None));
-    let forwarded_ids = forwarded_ids.into_iter().zip(aliases);
-    forwarded_ids.map(|((put, applied), alias)| Ok((put, applied.read(alias)?))).collect()
 }
 
 fn object(bucket: &str, key: Bytes) -> Result<ObjectKey, FrameError> {

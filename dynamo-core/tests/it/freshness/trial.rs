@@ -121,6 +121,7 @@ impl Trial<'_> {
             durability: Durability::Fsync,
             stand_in: false,
             is_conditional: false,
+            claim: None,
             replicas,
             deadline,
         };

@@ -61,6 +61,7 @@ impl Operation for GetOp {
             all: !plan.flag("few"),
             explain: plan.flag("explain"),
             lookup: (plan.flag("write") || plan.flag("retry")).then(|| PutLookup {
+                claim: None,
                 put: PutId(1),
                 waits_for_all: plan.flag("retry"),
                 is_optional: plan.flag("optional"),

@@ -46,6 +46,7 @@ impl Operation for PutOp {
             durability: if buffered { Durability::Buffered } else { Durability::Fsync },
             stand_in: plan.flag("stand_in"),
             is_conditional: plan.flag("conditional"),
+            claim: None,
             replicas: &replicas,
             deadline: at_ms(plan.number("deadline", REPLICATION_MS_MIN)),
         };
@@ -117,6 +118,7 @@ fn failure_text(failure: &PutFailure) -> String {
         PutFailureKind::NotOwner => "not_owner",
         PutFailureKind::QuorumUnavailable => "quorum_unavailable",
         PutFailureKind::Deadline => "deadline",
+        PutFailureKind::Overtaken => "overtaken",
         PutFailureKind::Local(LocalFailure::Refused(_)) => "refused",
         PutFailureKind::Local(LocalFailure::Store { code }) => code,
     };

@@ -26,8 +26,8 @@ use dynamo_core::versions::messages::coordinate::{
 use dynamo_core::versions::messages::placement::Placement;
 use dynamo_core::versions::messages::record::{record_from_wire, record_to_wire};
 use dynamo_core::versions::messages::replica::{
-    RecentPuts, ReplicaOp, ReplicaResult, decode_request, decode_response,
-    decode_response_with_owners, encode_request, encode_response, encode_response_with_owners,
+    RecentPuts, ReplicaOp, ReplicaResult, Reports, decode_request, decode_response,
+    decode_response_with_reports, encode_request, encode_response, encode_response_with_reports,
 };
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::{Etag, RecordDigest};
@@ -294,22 +294,23 @@ fn questions_about_a_put_v1() {
 #[test]
 fn replica_response_with_owners_matches_its_file() {
     let results = vec![ReplicaResult::Merged];
-    let encoded = |owners| encode_response_with_owners(&results, owners).expect("short");
+    let reports = |owners| Reports { owners, claims: Vec::new() };
+    let encoded = |owners| encode_response_with_reports(&results, reports(owners)).expect("short");
     let placed = |owners, holders| Placement { owners, holders };
     for (name, holders) in
         [("replica_owners_response_v1.hex", vec![]), ("replica_holders_response_v1.hex", vec![A])]
     {
         let owners = vec![placed(vec![A, B], holders)];
         check_bytes(name, &encoded(owners.clone()));
-        let read = decode_response_with_owners(stored(name), 1).expect("a response");
-        assert_eq!(read, (results.clone(), owners));
+        let read = decode_response_with_reports(stored(name), 1).expect("a response");
+        assert_eq!(read, (results.clone(), reports(owners)));
     }
     for owners in [
         vec![placed(vec![A], vec![]); 2],
         vec![placed(vec![A; 256], vec![])],
         vec![placed(vec![A], vec![A; 256])],
     ] {
-        assert!(decode_response_with_owners(encoded(owners), 1).is_err());
+        assert!(decode_response_with_reports(encoded(owners), 1).is_err());
     }
 }
 

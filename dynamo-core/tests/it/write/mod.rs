@@ -1,5 +1,6 @@
 //! The steps of one write, as scripts: each line is an effect, and the event that it gets.
 
+mod claims;
 mod proposals;
 mod renewal;
 mod sessions;
@@ -11,9 +12,10 @@ use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::NodeId;
 use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::params::Reconciliation::{self, Lww, Siblings};
+use dynamo_core::requests::expiry_guard::ExpiryGuard;
 use dynamo_core::requests::quorum::{
-    GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
-    PutOutcome,
+    GetFailure, GetFailureKind, GetOutcome, Grants, LocalFailure, Outcome, PutFailure,
+    PutFailureKind, PutOutcome,
 };
 use dynamo_core::requests::write::{
     Now, OwnReplica, Write, WriteEffect, WriteEvent, WriteFailure, WriteOp, WritePlan,
@@ -23,6 +25,7 @@ use dynamo_core::versions::apply::command::{Action, Attempt, PutCommand};
 use dynamo_core::versions::apply::delete_wins::{DeleteRule, SessionHints};
 use dynamo_core::versions::apply::merge::{merge, reconciled};
 use dynamo_core::versions::apply::put::{Minted, PutRefusal, coordinate_put, coordinate_put_in};
+use dynamo_core::versions::claims::Success;
 use dynamo_core::versions::client_view::version_set_etag;
 use dynamo_core::versions::clock::actor::Actor;
 use dynamo_core::versions::clock::rank::Rank;
@@ -46,6 +49,7 @@ struct Own {
     delete_wins: bool,
     misses_an_owner: bool,
     touch_interval_s: u32,
+    drawn: u64,
 }
 
 impl OwnReplica for Own {
@@ -59,6 +63,11 @@ impl OwnReplica for Own {
 
     fn with_cache<T>(&mut self, work: impl FnOnce(&mut DedupCache) -> T) -> T {
         work(&mut self.cache)
+    }
+
+    fn random(&mut self) -> u64 {
+        self.drawn += 1;
+        self.drawn
     }
 }
 
@@ -112,6 +121,7 @@ fn read(record: Record) -> WriteEvent {
         fastest,
         replicas,
         applied: Vec::new(),
+        grants: Some(Box::new(Grants { has_majority: true, ..Grants::default() })),
     }))
 }
 
@@ -155,6 +165,8 @@ impl Run {
             has_fallbacks: true,
             cluster_version: ClusterVersion::LATEST,
             settled: WallMs(0),
+            deadline: Mono(2_000_000),
+            guard: ExpiryGuard::new(false, w, 0),
         };
         let (op, effect) = WriteOp::start(write, plan, &mut own, now());
         Self { op, effect, own }
@@ -168,6 +180,7 @@ impl Run {
                 format!("{verb} {}{}", needs.r, if all { " and all" } else { "" })
             }
             WriteEffect::Merge { .. } => "merge".to_owned(),
+            WriteEffect::Pause(_) => "pause".to_owned(),
             WriteEffect::Put(_) => "put".to_owned(),
             WriteEffect::Respond(Ok(_)) => "ok".to_owned(),
             WriteEffect::Respond(Err(WriteFailure::Put(put))) => format!("{:?}", put.outcome),
@@ -276,8 +289,10 @@ fn a_retry_with_if_match_gets_no_context_of_later_writes() {
     let seen = merge(&minted(9).record, &minted(2).record, node(1), Siblings).record;
     let tag = version_set_etag(&minted(1).record, WALL).unwrap().to_string();
     let write = Write { condition: Some(Condition::Matches(vec![tag])), ..write(value()) };
+    let WriteEvent::Read(Ok(mut found)) = read(seen) else { panic!("a read") };
+    found.grants.as_mut().unwrap().success = Some(Success::Exclusive);
     let run = Run::start(write, Siblings)
-        .then("check 2", read(seen))
+        .then("check 2", WriteEvent::Read(Ok(found)))
         .then("merge", WriteEvent::Merge(Ok(())));
     let WriteEffect::Put(command) = &run.effect else { panic!("{}", run.shown()) };
     assert_eq!(command.context, None);

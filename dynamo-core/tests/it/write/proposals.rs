@@ -64,6 +64,7 @@ impl Host {
             let event = match &run.effect {
                 WriteEffect::Read(_) => read(run.own.record.clone()),
                 WriteEffect::Merge { .. } => WriteEvent::Merge(Ok(())),
+                WriteEffect::Pause(_) => WriteEvent::Pause,
                 WriteEffect::Put(command) => {
                     run.own.record = reconciled(run.own.record.sync(arriving), Lww);
                     self.store(command, &mut run.own)

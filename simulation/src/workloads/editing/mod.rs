@@ -99,7 +99,7 @@ impl SimConfig {
     }
 
     pub(crate) fn has_crdts(&self) -> bool {
-        matches!(self.workload, Workload::Editing | Workload::AllWrites)
+        matches!(self.workload, Workload::Editing | Workload::AllWrites | Workload::Racing)
     }
 }
 

@@ -5,6 +5,7 @@ use crate::requests::quorum::get_op::outcome::{GetFailure, GetOutcome};
 use crate::requests::quorum::other_rings::OwnersReport;
 use crate::requests::quorum::report::ReplicaFailure;
 use crate::time::Mono;
+use crate::versions::claims::ClaimReply;
 use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
@@ -51,6 +52,8 @@ pub enum GetEvent {
     },
     /// A replica of a strict request reports its ring. It may be the local one. No effects follow.
     Owners(OwnersReport),
+    /// A replica's reply to the claim. It precedes the replica's response. No effects follow.
+    Claim { from: NodeId, reply: ClaimReply },
     /// The time that was set has come.
     Timer,
 }
@@ -59,7 +62,7 @@ pub enum GetEvent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GetEffect {
     /// Read the replica of `node`. Hints that it keeps for others count. `node` may be the
-    /// coordinator itself: then read the local store.
+    /// coordinator itself: then read the local store. The claim of the plan's lookup comes first.
     Read {
         /// The node to ask.
         node: NodeId,

@@ -59,6 +59,7 @@ use crate::requests::quorum::tally::{FilledBy, Tally};
 use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
 use crate::versions::apply::merge::{joined, reconciled};
+use crate::versions::claims::ClaimReply;
 use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
@@ -98,9 +99,11 @@ pub struct GetOp {
     is_for_write: bool,
     /// The time until which a lookup waits for all replicas.
     lookup_until: Option<Mono>,
-    /// The time until which the read of a last-write-wins write waits for a quorum of primaries.
+    /// The time until which the read of a last-write-wins or claiming write waits for a quorum of primaries.
     primaries_until: Option<Mono>,
     applied: Vec<AppliedPut>,
+    /// The replies to the claim, if it has one.
+    claim_replies: Option<Vec<(NodeId, ClaimReply)>>,
     look_ups: Option<Box<LookUps>>,
     reconciliation: Reconciliation,
     deadline: Mono,
@@ -155,7 +158,8 @@ impl GetOp {
         let lookup_until = plan.lookup.filter(|lookup| lookup.waits_for_all).map(|_| soon);
         let is_optional = plan.lookup.is_some_and(|lookup| lookup.is_optional);
         let is_ranked = plan.lookup.is_some() && plan.reconciliation == Reconciliation::Lww;
-        let enough = at_rest && !plan.all && !plan.explain && lookup_until.is_none();
+        let claims = plan.lookup.is_some_and(|lookup| lookup.claim.is_some());
+        let enough = at_rest && !plan.all && !plan.explain && !claims && lookup_until.is_none();
         let needed = plan.replicas.readers_needed(plan.r);
         let tally = Tally::of_read(participants.backed_places(), needed, plan.pr);
         let op = Self {
@@ -167,8 +171,9 @@ impl GetOp {
             explain: plan.explain,
             is_for_write: plan.lookup.is_some(),
             lookup_until,
-            primaries_until: is_ranked.then_some(soon),
+            primaries_until: (is_ranked || claims).then_some(soon),
             applied: Vec::new(),
+            claim_replies: claims.then(Vec::new),
             look_ups: None,
             reconciliation: plan.reconciliation,
             deadline: if is_optional { soon } else { plan.deadline },
@@ -214,6 +219,10 @@ impl GetOp {
                     self.enough = None;
                     self.participants.add_owners(owners);
                 }
+                return Vec::new();
+            }
+            GetEvent::Claim { from, reply } => {
+                self.claim_replies.iter_mut().for_each(|replies| replies.push((from, reply)));
                 return Vec::new();
             }
             GetEvent::Timer => {}
@@ -398,14 +407,14 @@ impl GetOp {
         if !self.asks_others || matches!(self.phase, Phase::Failed | Phase::Done) {
             return;
         }
-        if self.enough.is_some_and(|enough| self.participants.asked() >= enough.into()) {
+        if self.enough.is_some_and(|enough| self.participants.asked().count() >= enough.into()) {
             return;
         }
         let mut planned = self.participants.planned();
         if let Some(enough) = self.enough {
             let after_me = |node: &NodeId| self.participants.distance(self.me, *node);
             planned.sort_by_key(|node| (self.participants.is_slow(*node), after_me(node)));
-            planned.truncate(usize::from(enough).saturating_sub(self.participants.asked()));
+            planned.truncate(usize::from(enough).saturating_sub(self.participants.asked().count()));
         }
         for node in planned {
             self.participants.begin(node, now);

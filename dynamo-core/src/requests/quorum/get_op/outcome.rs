@@ -3,6 +3,7 @@
 use super::{Answer, GetOp};
 use crate::id::NodeId;
 use crate::params::Reconciliation;
+use crate::requests::quorum::claims::Grants;
 use crate::requests::quorum::report::{ReplicaReport, Reported};
 use crate::requests::quorum::tally::Open;
 use crate::time::WallMs;
@@ -37,6 +38,8 @@ pub struct GetOutcome {
     pub applied: Vec<AppliedPut>,
     /// The writes that other replicas have, if any has responded to the lookup of a possible CRDT.
     pub replicated: Option<Dvv>,
+    /// Set if the lookup has a claim.
+    pub grants: Option<Box<Grants>>,
 }
 
 impl GetOutcome {
@@ -108,7 +111,16 @@ impl GetOp {
             replicas: if self.explain { self.reports() } else { Vec::new() },
             applied: self.applied.clone(),
             replicated: self.replicated(),
+            grants: self.grants().map(Box::new),
         }
+    }
+
+    pub(super) fn grants(&self) -> Option<Grants> {
+        let replies = self.claim_replies.as_ref()?;
+        let own = self.participants.answers().filter(|(node, place, _)| node == place);
+        let answered = own.map(|(node, ..)| node);
+        let asked = self.participants.asked();
+        Some(Grants::of(replies, asked, answered, &self.replicas, (self.n, self.pr)))
     }
 
     fn replicated(&self) -> Option<Dvv> {

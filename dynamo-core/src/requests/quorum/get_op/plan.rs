@@ -6,6 +6,7 @@ use crate::limits::GETS_TO_ALL_ONE_IN;
 use crate::params::Reconciliation;
 use crate::ring::ReplicaSets;
 use crate::time::{Mono, WallMs};
+use crate::versions::claims::KeyClaim;
 
 #[derive(Debug, Clone)]
 pub struct GetPlan<'a> {
@@ -47,6 +48,9 @@ pub struct PutLookup {
     /// True if the write goes on without its read. The get then ends after that time at the latest, so
     /// that it does not use up the deadline of the write.
     pub is_optional: bool,
+    /// Each read takes this claim first. The get asks all replicas, and waits for each within its hedge delay:
+    /// otherwise one of only two granters could have a stalled disk.
+    pub claim: Option<KeyClaim>,
 }
 
 /// Decides if a get asks all replicas though its response does not need them. `is_wanted` is true

@@ -37,11 +37,13 @@ impl GetOp {
 
     fn verdict_in_own_ring(&self, now: Mono) -> Option<GetDecision> {
         let late = now >= self.deadline;
-        let waits_for_all = (self.explain && self.participants.is_waiting_patiently())
+        let claims = self.claim_replies.is_some();
+        let waits_for_all = ((self.explain || claims) && self.participants.is_waiting_patiently())
             || (self.lookup_until.is_some() && self.participants.is_waiting())
             || self.waits_for_primaries();
         let has_found_put = || self.applied.iter().any(|put| put.is_within(self.merged.clock()));
-        if waits_for_all && !late && !has_found_put() {
+        // Only one replica may know that the put has succeeded.
+        if waits_for_all && !late && (claims || !has_found_put()) {
             return None;
         }
         let counted = self.counted();
@@ -83,9 +85,10 @@ impl GetOp {
 
     fn waits_for_primaries(&self) -> bool {
         let may_reply = |place: &NodeId| self.open(*place).itself;
+        let lacks_grants = || self.grants().is_some_and(|it| !it.has_majority && !it.is_busy);
         self.primaries_until.is_some()
-            && self.missing_primaries() > 0
             && self.participants.places().iter().any(may_reply)
+            && (self.missing_primaries() > 0 || lacks_grants())
     }
 
     /// The number of primaries that a quorum without fallbacks still lacks.

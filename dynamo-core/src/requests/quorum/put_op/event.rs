@@ -8,6 +8,7 @@ use crate::requests::quorum::report::ReplicaFailure;
 use crate::requests::quorum::tally::WriteGoal;
 use crate::ring::ReplicaSets;
 use crate::time::Mono;
+use crate::versions::claims::HeldClaim;
 
 #[derive(Debug, Clone)]
 pub struct PutPlan<'a> {
@@ -29,6 +30,8 @@ pub struct PutPlan<'a> {
     /// True if the write has a condition. Its read accepts the reply of an empty pending owner, so that
     /// owner must not stand in for a holder.
     pub is_conditional: bool,
+    /// The claim of the command. Every write of a replica ends it there, after the commit.
+    pub claim: Option<&'a HeldClaim>,
     /// The nodes that take part.
     pub replicas: &'a ReplicaSets,
     /// Deadline of the response.
@@ -57,6 +60,9 @@ pub enum PutEvent {
     },
     /// A replica of a strict request reports its ring. It may be the local one. No effects follow.
     Owners(OwnersReport),
+    /// A replica no longer held the claim at its commit. This precedes its acknowledgement, and it may be the
+    /// local one. No effects follow.
+    Overtaken { from: NodeId },
     /// The time that was set has come.
     Timer,
 }

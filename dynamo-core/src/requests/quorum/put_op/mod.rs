@@ -28,6 +28,7 @@
 
 mod event;
 mod outcome;
+mod verdict;
 
 use std::time::Duration;
 
@@ -38,10 +39,11 @@ use crate::id::NodeId;
 use crate::limits::REPLICATION_MS_MIN;
 use crate::params::Durability;
 use crate::requests::failure_detector::PeerState;
+use crate::requests::quorum::claims::ClaimedAcks;
 use crate::requests::quorum::invariants::{are_distinct, ends_in_order};
 use crate::requests::quorum::other_rings::OtherRings;
 use crate::requests::quorum::participants::{MayBypass, Participants, ParticipantsPlan};
-use crate::requests::quorum::report::{ReplicaFailure, ReplicaReport, Reported};
+use crate::requests::quorum::report::ReplicaFailure;
 use crate::requests::quorum::tally::{FilledBy, Open, Tally, WriteGoal};
 use crate::ring::ReplicaSets;
 use crate::time::Mono;
@@ -69,6 +71,10 @@ pub struct PutOp {
     is_conditional: bool,
     participants: Participants<()>,
     tally: Tally,
+    /// Set if the write must also prove its claim.
+    claimed: Option<Box<ClaimedAcks>>,
+    /// True if its claim makes it hinted.
+    is_hinted: bool,
     other_rings: OtherRings,
     local: Local,
     minted: bool,
@@ -116,6 +122,8 @@ impl PutOp {
             let holders = plan.replicas.holders.iter().copied();
             holders.filter(|it| !participants.is_place_open(*it)).for_each(|it| tally.give_up(it));
         }
+        let granters = plan.claim.and_then(|claim| claim.granters.clone());
+        let claimed = |nodes| Box::new(ClaimedAcks::new(nodes, plan.replicas, plan.n, plan.pw));
         let op = Self {
             me: plan.me,
             n: plan.n,
@@ -130,6 +138,8 @@ impl PutOp {
             moving: (!plan.replicas.is_at_rest()).then(|| Box::new(plan.replicas.clone())),
             is_conditional: plan.is_conditional,
             tally,
+            claimed: granters.map(claimed),
+            is_hinted: plan.claim.is_some_and(|claim| claim.is_hinted),
             participants,
             other_rings: OtherRings::new(&plan.replicas.owners, plan.pw),
             local: Local::Writing,
@@ -172,6 +182,10 @@ impl PutOp {
                 {
                     self.participants.add_owners(owners);
                 }
+                return effects;
+            }
+            PutEvent::Overtaken { from } => {
+                self.claimed.iter_mut().for_each(|claimed| claimed.on_overtaken(from));
                 return effects;
             }
             PutEvent::Timer => {}
@@ -232,6 +246,7 @@ impl PutOp {
         if let Some(place) = self.participants.answer(from, ()) {
             let filler = if from == place { FilledBy::Itself } else { FilledBy::StandIn };
             self.tally.fill(place, filler);
+            self.claimed.iter_mut().for_each(|claimed| claimed.on_ack(place, filler));
         }
         for place in std::mem::take(&mut self.lacking) {
             let wanted = !self.concluded && !self.tally.is_filled(place);
@@ -261,6 +276,7 @@ impl PutOp {
             replicas.holders.retain(|holder| *holder != node);
             let tally = tally_of(replicas, (self.w, self.pw), self.is_conditional);
             self.tally = tally.continuing(&self.tally);
+            self.claimed.iter_mut().for_each(|claimed| claimed.recount(replicas, self.n, self.pw));
         }
     }
 
@@ -380,37 +396,6 @@ impl PutOp {
         may_be_alone && self.kept.is_empty() && !self.participants.places().iter().any(is_filled)
     }
 
-    fn conclude(&mut self, now: Mono, effects: &mut Vec<PutEffect>) {
-        if self.concluded {
-            return;
-        }
-        let is_short = self.discounted().is_some_and(|tally| !tally.is_reached());
-        let kind = if self.minted && self.tally.is_reached() && !is_short {
-            effects.push(PutEffect::Answer(self.outcome()));
-            self.concluded = true;
-            return;
-        } else if !self.is_possible() || (is_short && !self.participants.is_waiting()) {
-            PutFailureKind::QuorumUnavailable
-        } else if now >= self.deadline {
-            PutFailureKind::Deadline
-        } else {
-            return;
-        };
-        self.concluded = true;
-        // The local write was started, so it may happen even if it was not reported yet.
-        effects.push(PutEffect::Fail(self.failure(kind, Outcome::Unknown)));
-    }
-
-    /// The tally without the primaries whose own rings lack a quorum, if there are any.
-    fn discounted(&self) -> Option<Tally> {
-        self.other_rings.discount(&self.tally, |node| self.tally.by_itself(node))
-    }
-
-    fn is_possible(&self) -> bool {
-        let own_copy = self.w == WriteGoal::Any && self.pw == 0 && self.local == Local::Writing;
-        own_copy || self.tally.is_possible(|place| self.open(place))
-    }
-
     fn open(&self, place: NodeId) -> Open {
         Open {
             itself: self.participants.is_node_open(place),
@@ -433,41 +418,5 @@ impl PutOp {
             self.timer = Some(next);
             effects.push(PutEffect::SetTimer(next));
         }
-    }
-
-    fn outcome(&self) -> PutOutcome {
-        let hinted = self.participants.places().iter().filter(|place| {
-            let by_stand_in = self.tally.is_filled(**place) && !self.tally.by_itself(**place);
-            by_stand_in || (self.kept.contains(place) && !self.tally.is_filled(**place))
-        });
-        PutOutcome {
-            acks: self.tally.acks(),
-            asked: self.w.count(),
-            primaries: self.tally.primaries(),
-            n: self.n,
-            hinted: u8::try_from(hinted.count()).unwrap_or(u8::MAX).max(self.tally.given_up()),
-            replicas: self.reports(),
-        }
-    }
-
-    /// A refusal before anything was written. If too few replicas are reachable, `got` is the
-    /// number of those that are.
-    fn refusal(&self, kind: PutFailureKind) -> PutFailure {
-        let failure = self.failure(kind, Outcome::NotApplied);
-        if failure.kind != PutFailureKind::QuorumUnavailable {
-            return failure;
-        }
-        let (required, got) = self.tally.prospects(|place| self.open(place));
-        PutFailure { required, got, ..failure }
-    }
-
-    fn failure(&self, kind: PutFailureKind, outcome: Outcome) -> PutFailure {
-        let tally = self.discounted().unwrap_or_else(|| self.tally.clone());
-        let (required, got) = tally.prospects(|_| Open::default());
-        PutFailure { kind, outcome, required, got, replicas: self.reports() }
-    }
-
-    fn reports(&self) -> Vec<ReplicaReport> {
-        self.participants.reports(|node| self.holders.contains(&node), |()| Reported::Acked)
     }
 }

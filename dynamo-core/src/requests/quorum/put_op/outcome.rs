@@ -51,6 +51,8 @@ pub enum PutFailureKind {
     /// The deadline came while replicas that might have taken it were silent (504
     /// `deadline_exceeded`).
     Deadline,
+    /// Enough replicas may take it, but too few of them have held its claim (503 `quorum_unavailable`).
+    Overtaken,
     /// The coordinator's own replica did not take it, and no dot was minted.
     Local(LocalFailure),
 }

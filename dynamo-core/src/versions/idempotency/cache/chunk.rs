@@ -5,6 +5,7 @@
 
 use super::AppliedPut;
 use crate::id::{ActorId, PutId};
+use crate::versions::claims::Success;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::record::fingerprint::Fingerprint;
@@ -95,6 +96,8 @@ pub(super) struct Chunk {
     bases: Vec<(ActorId, u64)>,
     /// The canonical fingerprints that differ from the exact ones, sorted by their entry's place.
     aliases: Vec<(u16, [u8; 16])>,
+    /// The conditional writes that this node has acknowledged, by their entry's place.
+    successes: Vec<(u16, Success)>,
 }
 
 impl Chunk {
@@ -105,6 +108,7 @@ impl Chunk {
             delays: Vec::new(),
             bases: Vec::new(),
             aliases: Vec::new(),
+            successes: Vec::new(),
         }
     }
 
@@ -115,6 +119,7 @@ impl Chunk {
             + self.delays.capacity() * size_of::<(u16, u32)>()
             + self.bases.capacity() * size_of::<(ActorId, u64)>()
             + self.aliases.capacity() * size_of::<(u16, [u8; 16])>()
+            + self.successes.capacity() * size_of::<(u16, Success)>()
     }
 
     /// Appends an entry. The chunk must not be full.
@@ -171,6 +176,17 @@ impl Chunk {
     pub(super) fn add_alias(&mut self, place: usize, alias: u128) {
         if let Err(index) = self.alias_index(place) {
             self.aliases.insert(index, (place as u16, alias.to_le_bytes()));
+        }
+    }
+
+    pub(super) fn success(&self, place: usize) -> Option<Success> {
+        let of_entry = self.successes.iter().filter(|(at, _)| usize::from(*at) == place);
+        of_entry.map(|(_, success)| *success).max()
+    }
+
+    pub(super) fn add_success(&mut self, place: usize, success: Success) {
+        if self.success(place) < Some(success) {
+            self.successes.push((place as u16, success));
         }
     }
 

@@ -44,6 +44,7 @@ use crate::entropy::Entropy;
 use crate::id::{ActorId, KeyHash, NodeId, PutId};
 use crate::limits::{DEDUP_BYTES_DEFAULT, DEDUP_PART_FOR_OLD, DEDUP_UNSAVED_MAX, PUT_ID_MEMORY_S};
 use crate::time::{Mono, WallMs};
+use crate::versions::claims::Success;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::dvv::Dvv;
@@ -373,6 +374,19 @@ impl DedupCache {
         now: Mono,
     ) {
         self.learn_at(key, record, forwarded_ids, now, WallMs(0));
+    }
+
+    /// Notes that this node has acknowledged the conditional write `put`. That is not stored.
+    pub fn note_success(&mut self, key: KeyHash, put: PutId, is_hinted: bool) {
+        let success = if is_hinted { Success::Hinted } else { Success::Exclusive };
+        self.recent.add_success(self.search(key, Some(put)), success);
+    }
+
+    /// What [`Self::note_success`] has noted in the last ten minutes.
+    pub fn success(&self, key: KeyHash, put: PutId) -> Option<Success> {
+        let versions = self.recent.find(self.search(key, Some(put)));
+        let recent = versions.filter(|found| self.age_of(found) <= MEMORY);
+        recent.filter_map(|found| self.recent.success(&found)).max()
     }
 
     /// All remembered puts.

@@ -12,6 +12,7 @@ use super::chunk::{CHUNK_ENTRIES, Chunk, Entry};
 use super::index::{GENERATION_MAX, Generation, Search};
 use crate::id::PutId;
 use crate::time::Mono;
+use crate::versions::claims::Success;
 use crate::versions::record::fingerprint::Fingerprint;
 
 const CHUNK: u64 = CHUNK_ENTRIES as u64;
@@ -175,6 +176,20 @@ impl Queue {
             self.change(found.number, |chunk, place| chunk.add_alias(place, alias));
             self.evict();
         }
+    }
+
+    /// Notes the success of the newest version of `search`.
+    pub(super) fn add_success(&mut self, search: Search, success: Success) {
+        let newest = self.find(search).next();
+        if let Some(found) = newest {
+            self.change(found.number, |chunk, place| chunk.add_success(place, success));
+            self.evict();
+        }
+    }
+
+    pub(super) fn success(&self, found: &Found) -> Option<Success> {
+        let (chunk, place) = self.locate(found.number)?;
+        self.chunks.get(chunk)?.success(place)
     }
 
     fn cursor(&self, search: Search) -> Cursor {

@@ -30,6 +30,7 @@ pub(super) fn walk(seed: u64) {
         durability: if buffered { Durability::Buffered } else { Durability::Fsync },
         stand_in: world.rng.chance(1, 2),
         is_conditional: world.rng.chance(1, 2),
+        claim: None,
         replicas: &replicas,
         deadline: at_ms(DEADLINE_MS),
     };

@@ -1,7 +1,10 @@
 //! The state machine of a write.
 
+mod condition;
+
 use std::sync::Arc;
 
+use super::claiming::{Claimant, claims};
 use super::command::command_of;
 use super::needs::{Need, is_late};
 use super::renewal::skip_touch;
@@ -23,10 +26,9 @@ use crate::versions::apply::edit::{is_out_of_reach, to_touch};
 use crate::versions::apply::put::{Minted, PutRefusal};
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::rank::Rank;
-use crate::versions::conditions::{check_condition, doubted_puts};
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::crdt::visible::read_context;
-use crate::versions::idempotency::cache::{AppliedPut, DedupCache};
+use crate::versions::idempotency::cache::AppliedPut;
 use crate::versions::idempotency::retry::is_applied;
 use crate::versions::lww::proposal::{Round, Subject};
 use crate::versions::messages::coordinate::Condition;
@@ -38,8 +40,11 @@ pub struct WriteOp {
     plan: WritePlan,
     /// The next put. Its context is the client's.
     command: PutCommand,
-    /// The condition, until it has held.
     condition: Option<Condition>,
+    /// Set if the condition makes the write claim its key.
+    claimant: Option<Box<Claimant>>,
+    /// True if the context of the put is that of the last read instead.
+    has_read_context: bool,
     need: Need,
     /// The effect whose event is due.
     step: Step,
@@ -69,6 +74,7 @@ enum Step {
     ReadRank(Rank),
     /// Merges this result of a read.
     Merge(Box<Record>),
+    Pause,
     Put,
     Done,
 }
@@ -81,17 +87,29 @@ impl WriteOp {
         own: &mut impl OwnReplica,
         now: Now,
     ) -> (Self, WriteEffect) {
-        let proposes =
-            plan.reconciliation == Reconciliation::Lww && write.attempt.proposal.is_none();
-        let to_propose = proposes.then(|| (write.subject(plan.delete_wins), now.wall));
+        let subject = write.subject(plan.delete_wins);
         let (mut command, condition) = command_of(write, &plan);
         let attempt = &mut command.attempt;
         attempt.is_retry |= attempt.sent.is_some_and(|sent| is_late(sent, now.wall));
+        let exclusive = condition.as_ref().filter(|it| claims(&command.action, it, &plan));
+        let claimant = exclusive.map(|condition| {
+            // An earlier attempt may have raised its rank.
+            attempt.proposal.iter_mut().for_each(|it| it.is_repeated |= attempt.is_retry);
+            Box::new(Claimant::new(subject, attempt.proposal, condition, &own.record(), now))
+        });
+        let is_lww = plan.reconciliation == Reconciliation::Lww;
+        if let Some(claimant) = claimant.as_ref().filter(|_| is_lww) {
+            attempt.proposal = Some(claimant.proposal());
+        }
+        let to_propose = (is_lww && attempt.proposal.is_none()).then_some((subject, now.wall));
         let need = Need::of(&command, condition.is_some(), &plan, || own.record(), now.wall);
+        let need = if claimant.is_some() { need.max(Need::Quorum) } else { need };
         let mut op = Self {
             plan,
             command,
             condition,
+            claimant,
+            has_read_context: false,
             need,
             step: Step::Done,
             checked: None,
@@ -103,7 +121,14 @@ impl WriteOp {
             rank_to_exceed: Rank::default(),
             read_fallbacks: 0,
         };
-        let effect = if need == Need::Nothing { op.put(own) } else { op.read(op.needs()) };
+        let is_doubted = plan.guard.is_on()
+            && (plan.guard.refuses_action(&op.command.action)
+                || plan.guard.refuses_record(&own.record()));
+        let effect = match need {
+            _ if is_doubted => op.fail(WriteFailure::DoubtedClock),
+            Need::Nothing => op.put(own),
+            _ => op.read_again(own),
+        };
         (op, effect)
     }
 
@@ -117,7 +142,13 @@ impl WriteOp {
         own: &mut impl OwnReplica,
         now: Now,
     ) -> WriteEffect {
+        if let (Some(claimant), WriteEvent::Read(read)) = (&mut self.claimant, &event) {
+            claimant.on_read(read);
+        }
         match (std::mem::replace(&mut self.step, Step::Done), event) {
+            (_, WriteEvent::Read(Ok(read))) if self.plan.guard.refuses_record(&read.record) => {
+                self.fail(WriteFailure::DoubtedClock)
+            }
             (Step::Read(needs), WriteEvent::Read(read)) => {
                 let read = read.and_then(|read| self.learn(self.command.put_id, read, own, now));
                 match read {
@@ -133,7 +164,7 @@ impl WriteOp {
                 if let (Some(put), Ok(read)) = (puts.pop(), read) {
                     self.learn(put, read, own, now).ok();
                 }
-                self.doubt(puts)
+                self.doubt(puts, own)
             }
             (Step::ReadRank(stored), WriteEvent::Read(Ok(read))) => {
                 self.note_ranks(&read);
@@ -148,10 +179,19 @@ impl WriteOp {
             }
             (Step::Merge(_), WriteEvent::Merge(Err(code))) => self.fail(WriteFailure::Store(code)),
             (Step::Merge(seen), WriteEvent::Merge(Ok(()))) => self.apply(&seen, own, now),
+            (Step::Pause, WriteEvent::Pause) => self.read_again(own),
             (Step::Put, WriteEvent::Put(Ok((outcome, minted)))) => self.on_stored(outcome, minted),
             (Step::Put, WriteEvent::Put(Err(failure))) => self.on_refused(failure, own),
             _ => unreachable!("the event of a write is the result of its last effect"),
         }
+    }
+
+    /// Ends the write with `failure`. A driver calls this instead of passing an event, if it knows that the
+    /// write is not applied.
+    pub fn fail(&mut self, failure: WriteFailure) -> WriteEffect {
+        self.step = Step::Done;
+        self.release();
+        WriteEffect::Respond(Err(failure))
     }
 
     fn is_delete(&self) -> bool {
@@ -195,15 +235,10 @@ impl WriteOp {
         self.read_fallbacks = self.read_fallbacks.max(read.fallbacks);
     }
 
-    fn fail(&mut self, failure: WriteFailure) -> WriteEffect {
-        self.step = Step::Done;
-        WriteEffect::Respond(Err(failure))
-    }
-
     fn needs(&self) -> ReadNeeds {
         let PutCommand { put_id: put, attempt, .. } = self.command;
         let is_optional = self.is_read_optional();
-        let lookup = PutLookup { put, waits_for_all: attempt.is_retry, is_optional };
+        let lookup = PutLookup { put, waits_for_all: attempt.is_retry, is_optional, claim: None };
         let needs = self.need.read(lookup, self.condition.is_some(), &self.plan);
         // After a sloppy write, a winning delete may be at one replica outside the quorum.
         let seeks_delete = follows_deletes(&self.command) && self.command.context.is_none();
@@ -212,13 +247,21 @@ impl WriteOp {
 
     /// A read that waits for all replicas, and needs none of them.
     fn ask_all(&self, put: PutId) -> ReadNeeds {
-        let lookup = PutLookup { put, waits_for_all: true, is_optional: false };
+        let lookup = PutLookup { put, waits_for_all: true, is_optional: false, claim: None };
         Need::Reachable.read(lookup, false, &self.plan)
     }
 
-    fn read(&mut self, needs: ReadNeeds) -> WriteEffect {
+    fn read(&mut self, needs: ReadNeeds, own: &mut impl OwnReplica) -> WriteEffect {
+        if std::mem::take(&mut self.has_read_context) {
+            self.command.context = None;
+        }
         self.step = Step::Read(needs);
-        WriteEffect::Read(needs)
+        WriteEffect::Read(self.claiming(needs, own))
+    }
+
+    /// Makes the usual read of this write.
+    fn read_again(&mut self, own: &mut impl OwnReplica) -> WriteEffect {
+        self.read(self.needs(), own)
     }
 
     /// Remembers the puts that a lookup of `put` has found, and drops the duplicates that they show.
@@ -240,7 +283,7 @@ impl WriteOp {
     fn on_read(
         &mut self,
         needs: ReadNeeds,
-        read: GetOutcome,
+        mut read: GetOutcome,
         own: &mut impl OwnReplica,
         now: Now,
     ) -> WriteEffect {
@@ -248,9 +291,9 @@ impl WriteOp {
         let is_replay = own.with_cache(|cache| is_applied(seen, id, cache.of(key), now.wall));
         let r = replies_needed(self.plan.r, self.plan.w);
         if !is_replay && !needs.notfound_ok && needs.r < r && seen.visible(now.wall).is_empty() {
-            return self.read(ReadNeeds { r, ..needs });
+            return self.read(ReadNeeds { r, ..needs }, own);
         }
-        if let Some(refusal) = self.check(seen, own, now) {
+        if let Some(refusal) = self.check(seen, is_replay, own, now) {
             return refusal;
         }
         if let Some(failure) = self.refusal(&read, now).filter(|_| !is_replay) {
@@ -260,6 +303,10 @@ impl WriteOp {
         {
             return WriteEffect::Respond(Ok(skipped));
         }
+        if let Some(effect) = self.count_grants(&mut read, is_replay, own, now) {
+            return effect;
+        }
+        let seen = &read.record;
         self.command.has_read = true;
         if read.replicated.is_some() && (self.command.action.is_edit() || self.is_delete()) {
             self.command.replicated = read.replicated.clone().map(Box::new);
@@ -276,7 +323,8 @@ impl WriteOp {
         if self.plan.reconciliation == Reconciliation::Lww && self.command.action.is_edit() {
             self.command.base = Some(Box::new(Base { record: seen.clone(), rank: self.read_rank }));
         }
-        self.is_refusal_final = self.need == Need::Value || needs == self.ask_all(id);
+        self.is_refusal_final =
+            self.need == Need::Value || self.claimant.is_some() || needs == self.ask_all(id);
         if seen.is_empty() {
             return self.apply(seen, own, now);
         }
@@ -292,38 +340,6 @@ impl WriteOp {
             return self.apply(seen, own, now);
         }
         self.merge(read.record)
-    }
-
-    /// Checks the condition. Before it refuses the write for siblings, it asks about them once.
-    fn check(&mut self, seen: &Record, own: &mut impl OwnReplica, now: Now) -> Option<WriteEffect> {
-        let (key, id, condition) = (self.plan.key, self.command.put_id, self.condition.as_ref()?);
-        let check =
-            |cache: &mut DedupCache| check_condition(condition, seen, id, cache.of(key), now.wall);
-        if let Err(failed) = own.with_cache(check) {
-            let doubted = doubted_puts(seen);
-            if std::mem::replace(&mut self.is_refusal_final, true) || doubted.is_empty() {
-                let seen = Box::new(seen.clone());
-                return Some(self.fail(WriteFailure::Condition { seen, failed }));
-            }
-            return Some(self.doubt(doubted));
-        }
-        // An entity tag names versions, as a context does. A CRDT is replaced only on purpose.
-        // A retry passes whatever has been written since, which its sender has not read.
-        let names_versions = matches!(self.condition.take(), Some(Condition::Matches(_)))
-            && !own.with_cache(|cache| is_applied(seen, id, cache.of(key), now.wall))
-            && !seen.visible(now.wall).into_iter().any(is_crdt);
-        if names_versions && matches!(self.command.action, Action::Put(_)) {
-            self.command.context = self.command.context.take().or_else(|| read_context(seen, None));
-        }
-        self.checked = Some(Box::new(seen.clone()));
-        None
-    }
-
-    fn doubt(&mut self, puts: Vec<PutId>) -> WriteEffect {
-        let Some(put) = puts.last() else { return self.read(self.needs()) };
-        let needs = self.ask_all(*put);
-        self.step = Step::Doubt(puts);
-        WriteEffect::Read(needs)
     }
 
     /// The reason why a write cannot follow this read, if there is one.
@@ -407,6 +423,7 @@ impl WriteOp {
         // Another attempt has lost, or was replaced. If its read has used fallbacks, nobody knows which.
         let is_unproven = minted.replayed
             && !minted.is_current()
+            && self.claimant.is_none()
             && self.plan.reconciliation == Reconciliation::Lww
             && self.plan.has_fallbacks
             && self.plan.pw < self.plan.w;
@@ -424,8 +441,12 @@ impl WriteOp {
         if self.need >= Need::Quorum {
             return self.report(stored, own);
         }
-        let lookup =
-            PutLookup { put: self.command.put_id, waits_for_all: false, is_optional: false };
+        let lookup = PutLookup {
+            put: self.command.put_id,
+            waits_for_all: false,
+            is_optional: false,
+            claim: None,
+        };
         let needs = Need::Quorum.read(lookup, false, &self.plan);
         self.step = Step::ReadRank(stored);
         // With w = 1, any one replica is a quorum. A coordinator that is no replica must still ask one.
@@ -446,6 +467,7 @@ impl WriteOp {
     fn on_refused(&mut self, failure: PutFailure, own: &mut impl OwnReplica) -> WriteEffect {
         let id = self.command.put_id;
         if failure.outcome == Outcome::Unknown {
+            self.claimant.iter_mut().for_each(|claimant| claimant.keep());
             return self.fail(WriteFailure::Put(failure));
         }
         if self.has_found_nothing {
@@ -460,7 +482,7 @@ impl WriteOp {
             PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Replaced(rank))) => {
                 self.read_rank = rank;
                 self.rank_to_exceed = self.rank_to_exceed.max(rank);
-                self.read(self.needs())
+                self.read_again(own)
             }
             // A busy counter has outrun the context. Unless the next read finds another attempt, the
             // write is not acknowledged yet, and may delete all that is there.
@@ -468,13 +490,13 @@ impl WriteOp {
                 if self.has_found_context() =>
             {
                 self.command.context = None;
-                self.read(self.needs())
+                self.read_again(own)
             }
             // A replica that the read has not asked may have a record that takes the write.
             PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
                 if !self.is_refusal_final =>
             {
-                self.read(self.ask_all(id))
+                self.read(self.ask_all(id), own)
             }
             _ => self.fail(WriteFailure::Put(failure)),
         }
