@@ -104,7 +104,7 @@ pub struct RedisConfig {
     pub sentinel_name: String,
     /// The bucket of each database, starting with database 0.
     pub databases: Vec<String>,
-    /// Prefixes of the keys on which commands work although they are not atomic: `SET NX`,
+    /// Prefixes of the keys on which commands work although they are not atomic: `SET NX` between regions,
     /// `RENAME`, `INCR` and similar. `*` matches all keys.
     pub relaxed_prefixes: Vec<String>,
     /// Begin errors that Redis would not return with `UNSUPPORTED`, `UNKNOWN` or `UNAVAILABLE`

@@ -391,9 +391,9 @@ pub const REDIS_QUEUED_DELETE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// are returned. They travel in a message's header, like a context. A command with more reads all.
 pub const REDIS_ENTRY_NAMES_BYTES_MAX: usize = 2 * 1024;
 
-/// Tries of a Redis write whose key changes its type between the read and the write. A try fails only if
+/// Tries of a Redis write whose key changes between the read and the write. A try fails only if
 /// another client's write has succeeded.
-pub const REDIS_TYPE_RACES_MAX: usize = 16;
+pub const REDIS_RACES_MAX: usize = 16;
 
 /// Keys that `KEYS` and `DBSIZE` look at; more: an error. They hold up their connection meanwhile.
 pub const REDIS_KEYS_MAX: usize = 100_000;

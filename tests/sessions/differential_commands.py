@@ -22,7 +22,7 @@ LIVES_S = [100_000, 200_000, 1_209_600, 31_536_000, 400_000_000, 9_999_999_999]
 
 # Each capital word stands for itself; the others are drawn by the method of that name. A form is listed twice to be drawn more often.
 STRINGS = ["SET key value", "SET key value", "SET key value set_options", "SET key value set_options", "SETEX key ex value", "PSETEX key px value",
-           "SETNX key value", "GET key", "GET key", "GETEX key getex_options", "SET key value XX", "STRLEN key", "GETRANGE key count count"]
+           "SETNX key value", "GETDEL key", "GET key", "GET key", "GETEX key getex_options", "SET key value XX", "STRLEN key", "GETRANGE key count count"]
 COUNTERS = ["INCR key", "DECR key", "INCRBY key count", "DECRBY key count", "SET key count", "GET key"]
 HASHES = ["HSET key pairs", "HSET key pairs", "HMSET key pairs", "HINCRBY key name count", "HDEL key names", "HDEL key names", "HGET key name",
           "HMGET key names", "HGETALL key", "HEXISTS key name", "HLEN key", "HKEYS key", "HVALS key", "HSTRLEN key name", "HSCAN key 0 COUNT 1000 name_filter",
@@ -36,7 +36,7 @@ CONNECTION = ["PING", "PING value", "ECHO value", "SELECT database", "HELLO", "H
               "HELLO protocol AUTH default value", "CLIENT SETNAME value", "CLIENT GETNAME", "CLIENT SETINFO attribute value", "AUTH value",
               "AUTH default value", "INFO", "TIME", "EXEC", "DISCARD", "NOSUCH value", "FLUSHDB flush_option"]
 # What Atoll does not promise. The commands after them show that they have changed nothing.
-REFUSED = ["GETSET key value", "GETDEL key", "APPEND key value", "SETRANGE key 0 value", "MSET key value", "MSETNX key value", "RENAMENX key any_key",
+REFUSED = ["GETSET key value", "APPEND key value", "SETRANGE key 0 value", "MSET key value", "MSETNX key value", "RENAMENX key any_key",
            "HSETNX key name value", "SMOVE key any_key name", "SPOP key 100", "LPUSH key value", "ZADD key 1 name"]
 # Blocks as session stores send them.
 BLOCKS = [["SET key value", "PEXPIREAT key pxat"], ["SET key value", "EXPIRE key ex"], ["HSET key pairs", "EXPIRE key ex"], ["INCRBY key count", "EXPIRE key ex NX"],

@@ -139,15 +139,10 @@ fn a_new_database_is_a_session_bucket(cluster: &Cluster) {
 
 fn refusals_keep_the_connection_and_change_nothing(cluster: &Cluster) {
     let redis = &mut Client::new(cluster, 1);
-    for (key, is_suggested) in [("PHPREDIS_SESSION:a", true), ("PHPREDIS_SESSION:a_LOCK", false)] {
-        let reply = redis.call(&format!("SET {key} 1 NX"));
-        assert!(reply.contains("not atomic"), "{reply}");
-        assert_eq!(reply.contains("relaxed_prefixes"), is_suggested, "{reply}");
-    }
     redis.check(&[
         ("EVAL return 0", "-UNSUPPORTED EVAL is not supported"),
         ("SUBSCRIBE news", "-ERR SUBSCRIBE is not supported"),
-        ("SET lock 1 NX", "-UNSUPPORTED this command is not atomic"),
+        ("SET PHPREDIS_SESSION:a_LOCK 1 NX", "-UNSUPPORTED this is a lock"),
         ("INCR lock", "-UNSUPPORTED this command is not atomic"),
         ("SET spring:session:a 1 NX", "+OK"),
         ("RENAME spring:session:a lock", "-UNSUPPORTED this command is not atomic"),

@@ -24,7 +24,7 @@ use super::reply::Reply;
 use super::run::{Found, Run};
 use super::spring;
 use super::wire::integer;
-use crate::limits::{REDIS_ENTRY_NAMES_BYTES_MAX, REDIS_TYPE_RACES_MAX};
+use crate::limits::{REDIS_ENTRY_NAMES_BYTES_MAX, REDIS_RACES_MAX};
 use crate::operations::Action;
 
 /// The fields of a hash that a read has returned, each as the change that makes it.
@@ -270,7 +270,7 @@ impl Run<'_> {
         addition: &Addition,
         expires_at: Option<WallMs>,
     ) -> Result<Reply, Failure> {
-        for _ in 1..REDIS_TYPE_RACES_MAX {
+        for _ in 1..REDIS_RACES_MAX {
             match self.try_add(key, addition, expires_at).await? {
                 // Another value has come since the read.
                 Err(problem) if problem.code() == ErrorCode::WrongType => {}

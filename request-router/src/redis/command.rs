@@ -102,6 +102,7 @@ pub(super) enum Verb {
         at: Option<WallMs>,
         is_relative: bool,
     },
+    GetDel,
     ReadHash(HashRead),
     ReadSet(SetRead),
     /// With the expiry that a transaction gives the key.
@@ -162,7 +163,9 @@ impl Command {
 
     pub(super) fn kind(&self) -> OperationKind {
         match self {
-            Self::Del(_) | Self::DelEach(_) | Self::FlushDb => OperationKind::Delete,
+            Self::Del(_) | Self::DelEach(_) | Self::FlushDb | Self::Key(_, Verb::GetDel) => {
+                OperationKind::Delete
+            }
             Self::Key(_, Verb::Get | Verb::Type | Verb::Ttl(_))
             | Self::Key(_, Verb::ReadHash(_) | Verb::ReadSet(_))
             | Self::Key(_, Verb::ExpireTime(_) | Verb::Length | Verb::Range(..))
@@ -197,7 +200,7 @@ impl Command {
     /// True if its client learns from it whether its keys exist.
     pub(super) fn observes(&self) -> bool {
         match self {
-            Self::Key(_, Verb::GetEx { .. } | Verb::SetNew { .. })
+            Self::Key(_, Verb::GetEx { .. } | Verb::GetDel | Verb::SetNew { .. })
             | Self::MGet(_)
             | Self::Exists(_) => true,
             Self::Key(..) => self.kind() == OperationKind::Get,
@@ -211,6 +214,7 @@ impl Command {
             (Self::Scan { of_type: Some(_), .. }, _) => &[Scope::List, Scope::Read],
             (Self::Scan { .. } | Self::Keys(_) | Self::DbSize, _) => &[Scope::List],
             (Self::FlushDb, _) => &[Scope::List, Scope::Delete],
+            (Self::Key(_, Verb::GetDel), _) => &[Scope::Read, Scope::Delete],
             (Self::Rename { .. }, _) => &[Scope::Read, Scope::Write, Scope::Delete],
             (Self::Key(_, Verb::Set { .. } | Verb::Expire { .. } | Verb::Persist), _) => {
                 &[Scope::Write]
@@ -224,8 +228,8 @@ impl Command {
     /// Why it is not atomic here as it is in Redis; `None` if nothing depends on that.
     pub(super) fn race(&self) -> Option<&'static str> {
         match self {
-            Self::Key(_, Verb::SetNew { .. } | Verb::Expire { only_first: true, .. }) => {
-                Some("with NX two clients can both succeed, so it is not a lock")
+            Self::Key(_, Verb::Expire { only_first: true, .. }) => {
+                Some("with NX two clients can both succeed")
             }
             Self::Key(_, Verb::Add(Addition::Increment(_) | Addition::FieldIncrement(..), _)) => {
                 Some("two clients can get the same number, which breaks IDs, locks and limits")

@@ -25,6 +25,7 @@ mod command;
 mod connection;
 mod cursors;
 mod database;
+mod exclusive;
 mod failover;
 mod failure;
 mod glob;

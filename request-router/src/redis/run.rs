@@ -77,6 +77,7 @@ pub(super) struct Found {
     /// The plain value, or the change that makes the state. Empty if it was not asked for.
     pub(super) bytes: Bytes,
     pub(super) context: Option<String>,
+    pub(super) etag: Option<String>,
 }
 
 impl Found {
@@ -191,6 +192,7 @@ impl<'a> Run<'a> {
             view: found.versions.siblings.swap_remove(index),
             bytes: found.values.get_mut(index).map(std::mem::take).unwrap_or_default(),
             context: found.versions.context,
+            etag: found.versions.etag,
         }))
     }
 
@@ -219,12 +221,27 @@ impl<'a> Run<'a> {
         return_body: bool,
         hints: SessionHints,
     ) -> Result<Result<Coordinated, Problem>, Failure> {
-        let origin = self.origin();
-        let deadline = origin.started.plus(self.timeout());
-        let (object, now) = (self.object(key)?, self.app().clock.wall());
-        let (reads, key, connection) = (&self.redis.reads, object.position(), self.job.connection);
+        let entries = self.entries.filter(|_| return_body).cloned();
+        let write = Write { context, return_body, entries, session: hints, ..self.new_write(key)? };
+        self.send(write, action).await
+    }
+
+    /// A write of `key` that begins now.
+    pub(super) fn new_write(&self, key: &Bytes) -> Result<Write, Failure> {
+        Ok(Write::new(self.object(key)?, self.app().clock.mono().plus(self.timeout())))
+    }
+
+    /// Sends `write`, with what this router knows about its client's reads.
+    pub(super) async fn send(
+        &self,
+        mut write: Write,
+        action: Action,
+    ) -> Result<Result<Coordinated, Problem>, Failure> {
+        let (origin, now) = (self.origin(), self.app().clock.wall());
+        let (reads, key, connection) =
+            (&self.redis.reads, write.object.position(), self.job.connection);
         let is_delete = matches!(action, Action::Delete);
-        let is_partial = is_delete && context.is_some();
+        let is_partial = is_delete && write.context.is_some();
         let (mut alive_at, overlap) =
             (reads.alive_at(key, connection, now), self.app().config.redis.timeout_ms);
         // With regions, only the coordinator knows whether the overlap applies.
@@ -234,10 +251,7 @@ impl<'a> Run<'a> {
         }
         let overlap_ms = alive_at.and(has_regions.then(|| overlap.try_into().unwrap_or(u16::MAX)));
         let expiry = self.expiry_rule;
-        let session = SessionHints { alive_at, overlap_ms, is_partial, expiry, ..hints };
-        let entries = self.entries.filter(|_| return_body).cloned();
-        let write =
-            Write { context, return_body, entries, session, ..Write::new(object, deadline) };
+        write.session = SessionHints { alive_at, overlap_ms, is_partial, expiry, ..write.session };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {
             Ok(_) if is_delete => reads.note(key, connection, now, false),
@@ -363,10 +377,7 @@ impl<'a> Run<'a> {
                 })
             }
             Verb::SetNew { value, expires_at, replies_number } => {
-                let is_new = self.find(key, false).await?.is_none();
-                if is_new {
-                    self.set(key, value, *expires_at).await?;
-                }
+                let is_new = self.set_new(key, value, *expires_at).await?;
                 match (replies_number, is_new) {
                     (true, _) => Reply::flag(is_new),
                     (false, true) => Reply::OK,
@@ -391,6 +402,7 @@ impl<'a> Run<'a> {
                 }
                 None => Reply::Nil,
             },
+            Verb::GetDel => Reply::optional(self.take(key).await?),
             Verb::ReadHash(read) => narrow.read_hash(key, read).await?,
             Verb::ReadSet(read) => narrow.read_set(key, read).await?,
             Verb::Add(addition, expires_at) => narrow.add(key, addition, *expires_at).await?,

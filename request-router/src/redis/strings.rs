@@ -8,7 +8,7 @@ use service_kit::http::error::ErrorCode;
 use super::failure::Failure;
 use super::reply::Reply;
 use super::run::{Found, Run};
-use crate::limits::REDIS_TYPE_RACES_MAX;
+use crate::limits::REDIS_RACES_MAX;
 use crate::operations::{Action, Value};
 
 impl Run<'_> {
@@ -18,7 +18,11 @@ impl Run<'_> {
     }
 
     /// The write for a `SET`: a delete if its expiry has passed.
-    fn action_of_set(&self, value: &Bytes, at: Option<WallMs>) -> Result<Action, Failure> {
+    pub(super) fn action_of_set(
+        &self,
+        value: &Bytes,
+        at: Option<WallMs>,
+    ) -> Result<Action, Failure> {
         let most = self.app().config.limits.value_bytes;
         if value.len() > most {
             return Err(Failure::unsupported(format_args!("a value has at most {most} bytes")));
@@ -66,7 +70,7 @@ impl Run<'_> {
     /// Stores a value in place of any other. Only a put with a context replaces a CRDT.
     pub(super) async fn replace(&self, key: &Bytes, value: Value) -> Result<(), Failure> {
         let (put, mut context) = (Action::Put(value), None);
-        for _ in 1..REDIS_TYPE_RACES_MAX {
+        for _ in 1..REDIS_RACES_MAX {
             match self.write(key, put.clone(), None, false).await? {
                 Err(problem) if problem.code() == ErrorCode::WrongType => {}
                 written => return Ok(written.map(drop)?),

@@ -49,6 +49,7 @@ pub(super) const COMMANDS: &[Row] = &[
     row("pexpireat", (2, MANY), |a| expire(a, Unit::AT_MILLIS)),
     row("persist", (1, 1), |a| a.on_key(Verb::Persist)),
     row("getex", (1, MANY), get_ex),
+    row("getdel", (1, 1), |a| a.on_key(Verb::GetDel)),
     row("type", (1, 1), |a| a.on_key(Verb::Type)),
     row("ttl", (1, 1), |a| a.on_key(Verb::Ttl(1000))),
     row("pttl", (1, 1), |a| a.on_key(Verb::Ttl(1))),

@@ -7,15 +7,14 @@ use super::failure::Failure;
 use super::table::is;
 use crate::config::RedisConfig;
 
-const COMPARES: &str =
-    "hosts accept writes without consensus, so there is no lock and no compare-and-set";
+const COMPARES: &str = "only SET NX, SETNX and GETDEL depend on the stored value atomically";
 
 /// The keys of Magento's sessions, which are hashes.
 const MAGENTO_PREFIX: &[u8] = b"sess_";
 
 /// Reasons, and the data commands that they are for.
 const REFUSED: &[(&str, &str)] = &[
-    (COMPARES, "watch getset getdel delifeq delex hgetdel hsetnx msetnx renamenx"),
+    (COMPARES, "watch getset delifeq delex hgetdel hsetnx msetnx renamenx"),
     (
         "nothing is atomic over several keys; send one command for each key",
         "mset copy move smove sdiff sinter sunion sdiffstore sinterstore sunionstore sort swapdb \
@@ -131,18 +130,21 @@ pub(super) fn check_atomic(command: &Command, settings: &RedisConfig) -> Result<
             _ => {}
         }
     }
+    // phpredis releases its lock with a script, so each request would wait for the expiry.
+    if let Command::Key(key, Verb::SetNew { .. }) = command
+        && key.ends_with(b"_LOCK")
+        && !settings.is_relaxed(key)
+    {
+        return Err(Failure::unsupported(format_args!(
+            "this is a lock that its client releases with a script, which Atoll cannot run. Keep such locks \
+             in a real Redis. For PHP sessions, turn redis.session.locking_enabled off"
+        )));
+    }
     if let Some(race) = command.race()
         && let Some(key) = command.keys().find(|key| !settings.is_relaxed(key))
     {
-        // The lock of phpredis has the prefix of its session, and loses saves if it is relaxed.
-        if key.ends_with(b"_LOCK") {
-            return Err(Failure::unsupported(format_args!(
-                "this command is not atomic in Atoll: {race}. Keep locks in a real Redis. For \
-                 PHP sessions, turn redis.session.locking_enabled off"
-            )));
-        }
         return Err(Failure::unsupported(format_args!(
-            "this command is not atomic in Atoll: {race}. Keep locks, limits and caches in a \
+            "this command is not atomic in Atoll: {race}. Keep limits and caches in a \
              real Redis. If the key '{}' is a session, add its prefix to the \
              setting redis.relaxed_prefixes (atoll dev --relaxed-prefix)",
             escape_echo(key)

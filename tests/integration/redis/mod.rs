@@ -2,6 +2,7 @@
 //! with a real Valkey.
 
 mod counters;
+mod exclusive;
 mod expiries;
 mod failover;
 mod frameworks;
