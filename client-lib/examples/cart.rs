@@ -7,7 +7,7 @@
 
 #![allow(clippy::print_stdout, reason = "the example prints its result")]
 
-use atoll_client::{Bucket, Change, Client, GetResult, PutId};
+use atoll_client::{Bucket, Change, Client, GetResult, Outcome, PutId};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -33,14 +33,26 @@ async fn check_out(carts: &Bucket, user: &str, shown: &GetResult) -> Result<bool
     // An order's ID is a hash of the cart's key and its ETag.
     let etag = shown.etag.as_ref().ok_or("the cart has no ETag")?;
     let id = u128::from_be_bytes(Sha256::digest(format!("{user} {etag}"))[..16].try_into()?);
-    let order = lines.iter().map(|(line, quantity)| format!("{id:032x} {quantity} {line}"));
-    let fields = [("lines", Change::drop(lines.keys())), ("orders", Change::add(order))];
-    let change = carts.change(user, Change::update(fields)).idempotency_key(PutId(id));
-    match change.if_unchanged(shown).await {
-        Ok(_) => Ok(true),
-        Err(error) if error.code() == Some("precondition_failed") => Ok(false),
-        Err(error) => Err(error.into()),
+    for _ in 0..3 {
+        let order = lines.iter().map(|(line, quantity)| format!("{id:032x} {quantity} {line}"));
+        let fields = [("lines", Change::drop(lines.keys())), ("orders", Change::add(order))];
+        let change = carts.change(user, Change::update(fields)).idempotency_key(PutId(id));
+        let Err(error) = change.if_unchanged(shown).await else { return Ok(true) };
+        let has_lost = matches!(error.code(), Some("precondition_failed" | "conflict"));
+        if !has_lost && error.outcome() != Outcome::Unknown {
+            return Err(error.into());
+        }
+        // This call or another click may have placed the order.
+        let now = carts.get(user).await?;
+        if now.etag != shown.etag {
+            let Some(version) = now.into_one()? else { return Ok(false) };
+            let cart: serde_json::Value = serde_json::from_slice(&version.value)?;
+            let mut orders = cart["orders"].as_array().into_iter().flatten();
+            let prefix = format!("{id:032x} ");
+            return Ok(orders.any(|item| item.as_str().is_some_and(|it| it.starts_with(&prefix))));
+        }
     }
+    Err("the checkout has not ended; repeat the call".into())
 }
 
 #[tokio::main]

@@ -34,8 +34,8 @@ const (
 // but a value that is stored as JSON keeps only a JSON type, such as application/ld+json.
 // Text and bytes keep a JSON type only if they are JSON.
 //
-// Update is not atomic: concurrent updates become siblings, and equal ones collapse, so count with
-// [Increment] instead. It refuses a CRDT with [ErrWrongType]. After [ErrOutcomeUnknown] it is not retryable,
+// In a last-write-wins bucket, concurrent updates lose nothing. Elsewhere they become siblings, and equal ones
+// collapse, so count with [Increment] there. It refuses a CRDT with [ErrWrongType]. After [ErrOutcomeUnknown] it is not retryable,
 // because merge could be applied twice.
 func (b *Bucket) Update(ctx context.Context, key string, merge MergeFunc, options ...Option) (WriteResult, error) {
 	if err := newRequest(forUpdate, "", "", options).err; err != nil {
@@ -113,6 +113,7 @@ func (u *updater) read(ctx context.Context) (updateRead, error) {
 func (u *updater) store(ctx context.Context, merged updateRead, value any) (result WriteResult, needsMerge bool, err error) {
 	read := merged
 	isGuarded := merged.isLWW
+	hasQuorum := slices.ContainsFunc(u.options, func(o Option) bool { return o.name == "WithR" || o.name == "WithW" })
 	description := keepDescription(merged.Object, value)
 	for {
 		result, err = u.write(ctx, read, value, description, isGuarded)
@@ -124,7 +125,7 @@ func (u *updater) store(ctx context.Context, merged updateRead, value any) (resu
 			return result, false, err
 		}
 		// The cluster checks a condition with the bucket's quorums, which may be higher than the caller's.
-		isUnchecked := errors.Is(err, ErrQuorumUnavailable) || errors.Is(err, ErrAbsenceUnconfirmed)
+		isUnchecked := hasQuorum && (errors.Is(err, ErrQuorumUnavailable) || errors.Is(err, ErrAbsenceUnconfirmed))
 		if !isGuarded || !isUnchecked && !errors.Is(err, ErrPreconditionFailed) {
 			return result, errors.Is(err, ErrConflict) || errors.Is(err, ErrTooManySiblings), err
 		}

@@ -121,9 +121,10 @@ class Store:
         try:
             self.carts.change(user, move, context=cart.read, if_match=cart.read, idempotency_key=f"checkout-{cart.order_id}")
         except AtollError as error:
-            if error.code != "precondition_failed" or not restarts:
+            has_lost = error.code in ("precondition_failed", "conflict")
+            if not restarts or not (has_lost or error.outcome == "unknown"):
                 raise
-            # The cart has changed since the read. After a double click, it has this order.
+            # This request or the other one of a double click may have placed the order.
             return self.check_out(user, shown, cart.order_id, restarts - 1)
         return True
 

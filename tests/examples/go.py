@@ -17,6 +17,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": ('user + " " + etag', "user"),
     "double_click": ("add, atoll.WithIdempotencyKey(click))", "add)"),
     "changed_cart": (" atoll.IfMatch(read.ETag),", ""),
+    "interrupted_checkout": (" && !errors.Is(err, atoll.ErrOutcomeUnknown)", ""),
     "cart_was_not_empty": ('"%d %s", quantity, line', '"%d %s", min(quantity, 2), line'),
     "empty_cart": (" || len(cart.Lines) == 0", ""),
     "two_customers": ('user + " " + etag', '"order"'),

@@ -17,6 +17,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": ('f"{user} {etag}"', "user"),
     "double_click": (", idempotency_key=click", ""),
     "changed_cart": (" if_match=read,", ""),
+    "interrupted_checkout": ('error.outcome != "unknown"', "True"),
     "cart_was_not_empty": ("{order_id} {quantity} {line}", "{order_id} 2 {line}"),
     "empty_cart": ('lines = read.json(default={}).get("lines")', 'lines = read.json()["lines"]'),
     "two_customers": ('f"{user} {etag}"', '"order"'),

@@ -20,6 +20,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": (ORDER_ID, "UUID.nameUUIDFromBytes(user.getBytes(StandardCharsets.UTF_8))"),
     "double_click": ("carts.change(user, add, o -> o.idempotencyKey(click))", "carts.change(user, add)"),
     "changed_cart": (".ifMatch(seen.etag())", ""),
+    "interrupted_checkout": (" || e.outcome() == Outcome.UNKNOWN", ""),
     "cart_was_not_empty": ('lines.forEach((line, quantity) -> order.add(orderId + " " + quantity + " " + line))', 'order.add(orderId + " 2 book")'),
     "empty_cart": ("if (lines.isEmpty())", "if (!seen.exists())"),
     "two_customers": ('(user + " " + seen.etag())', "lines.toString()"),

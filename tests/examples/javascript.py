@@ -18,6 +18,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": ("${cart.etag}", "${cart.eTag}"),
     "double_click": ("add, { idempotencyKey: clickId }", "add"),
     "changed_cart": ("ifMatch: cart,", "ifMatch: cart.eTag,"),
+    "interrupted_checkout": (" || error.outcome === 'unknown'", ""),
     "cart_was_not_empty": ("Object.entries(lines).map(([line, quantity]) => `${orderId} ${quantity} ${line}`)", "[`${orderId} 2 book`]"),
     "empty_cart": ("  if (Object.keys(lines).length === 0) return undefined;\n", ""),
     "two_customers": ("`${user} ${cart.etag}`", "JSON.stringify(lines)"),

@@ -16,6 +16,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": ('f"{user} {cart.etag}"', 'f"{user}"'),
     "double_click": (", idempotency_key=click_id", ""),
     "changed_cart": (", if_match=cart", ""),
+    "interrupted_checkout": ('error.outcome != "unknown"', "True"),
     "cart_was_not_empty": ('[f"{order_id} {quantity} {line}" for line, quantity in lines.items()]', '[f"{order_id} 2 book"]'),
     "empty_cart": ('cart.json(default={}).get("lines")', 'cart.json()["lines"]'),
     "two_customers": ('f"{user} {cart.etag}"', "str(lines)"),

@@ -1,11 +1,13 @@
 """An HTTP proxy between an example and its cluster, which shows the requests and can delay or lose a write."""
 
+import functools
 import http.server
+import json
 import threading
 from collections.abc import Callable
 from typing import Self
 
-from tests.support.http import request
+from tests.support.http import Response, request
 
 TIMEOUT_S = 70
 # The relay sets these itself.
@@ -14,6 +16,15 @@ HOP_HEADERS = {"connection", "content-length", "date", "host", "transfer-encodin
 
 class LostRequest(Exception):
     """An action raises it to close the connection instead of passing the write on."""
+
+
+class Refusal(Exception):
+    """An action raises it to respond with this problem. If it `is_applied`, the write is passed on all the same."""
+
+    def __init__(self, status: int, code: str, outcome: str, is_applied: bool = False) -> None:
+        self.is_applied = is_applied
+        problem = {"status": status, "code": code, "title": code, "detail": "refused by the relay", "outcome": outcome, "retryable": False}
+        self.response = Response(status, {"content-type": "application/problem+json"}, json.dumps(problem).encode())
 
 
 class Relay:
@@ -59,14 +70,20 @@ class Relay:
     def _forward(self, handler: http.server.BaseHTTPRequestHandler) -> None:
         body = handler.rfile.read(int(handler.headers.get("Content-Length", 0)))
         self.seen.append(f"{handler.path}\n{handler.headers}\n{body!r}")
-        if handler.command != "GET":
-            with self._lock:
-                action = self._action
-                self._action = None
-                if action:
-                    action()
         headers = {name: value for name, value in handler.headers.items() if name.lower() not in HOP_HEADERS}
-        response = request(handler.command, self.upstream + handler.path, body or None, headers, TIMEOUT_S)
+        pass_on = functools.partial(request, handler.command, self.upstream + handler.path, body or None, headers, TIMEOUT_S)
+        try:
+            if handler.command != "GET":
+                with self._lock:
+                    action = self._action
+                    self._action = None
+                    if action:
+                        action()
+            response = pass_on()
+        except Refusal as refusal:
+            if refusal.is_applied:
+                pass_on()
+            response = refusal.response
         handler.send_response(response.status)
         for name, value in response.headers.items():
             if name not in HOP_HEADERS:

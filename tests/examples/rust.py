@@ -18,6 +18,7 @@ MISTAKES: dict[str, tuple[str, str]] = {
     "repeated_purchases": ('"{user} {etag}"', '"{user}"'),
     "double_click": (".idempotency_key(PutId(click.as_u128()))", ""),
     "changed_cart": ("change.if_unchanged(shown)", "change.based_on(shown)"),
+    "interrupted_checkout": ("!= Outcome::Unknown", "== Outcome::Unknown"),
     "cart_was_not_empty": ("{id:032x} {quantity} {line}", "{id:032x} 2 book"),
     "empty_cart": (".filter(|lines| !lines.is_empty())", ""),
     "two_customers": ('"{user} {etag}"', '"{lines:?}"'),

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from tests.examples.driver import Driver
-from tests.examples.relay import Relay
+from tests.examples.relay import Refusal, Relay
 from tests.support.http import fetch, get_json, request
 
 Lines = dict[str, int]
@@ -142,6 +142,19 @@ def changed_cart(shop: Shop) -> None:
     shop.expect(user, {}, {BOOK: 3, PEN: 1})
 
 
+def interrupted_checkout(shop: Shop) -> None:
+    for refusal in [Refusal(409, "conflict", "not_applied"), *(Refusal(504, "deadline_exceeded", "unknown", applied) for applied in (False, True))]:
+
+        def refuse(refusal: Refusal = refusal) -> None:
+            raise refusal
+
+        user = new_customer()
+        shop.add(user, BOOK, 2)
+        shop.relay.before_next_write(refuse)
+        assert shop.check_out(user) == "ordered"
+        shop.expect(user, {}, {BOOK: 2})
+
+
 def cart_was_not_empty(shop: Shop) -> None:
     user = new_customer()
     shop.add_elsewhere(user, BOOK, 3)
@@ -226,5 +239,5 @@ def session_id_stays_secret(shop: Shop) -> None:
 
 
 Story = Callable[[Shop], None]
-CART_STORIES: list[Story] = [repeated_purchases, double_click, changed_cart, cart_was_not_empty, empty_cart, two_customers]
+CART_STORIES: list[Story] = [repeated_purchases, double_click, changed_cart, interrupted_checkout, cart_was_not_empty, empty_cart, two_customers]
 SESSION_STORIES: list[Story] = [logout, invented_session_id, session_id_stays_secret]

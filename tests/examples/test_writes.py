@@ -44,7 +44,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.examples.driver import Driver
-from tests.examples.relay import LostRequest, Relay
+from tests.examples.relay import LostRequest, Refusal, Relay
 from tests.examples.stories import PATIENT, TIMEOUT_S, unique
 from tests.support.harness import Dev, eventually, free_base
 from tests.support.http import Headers, Response, fetch, request
@@ -291,14 +291,14 @@ def test_update_outlasts_touches(key_in: KeyIn, bucket: str) -> None:
     assert expiry <= datetime.now(UTC) + timedelta(hours=1)
 
 
-def test_update_gives_up_after_20_resends_and_5_merges(key_in: KeyIn) -> None:
+def test_update_gives_up_after_20_resends_and_16_merges(key_in: KeyIn) -> None:
     key = key_in("profiles")
     key.put("old")
     touch_before_writes(key, 100)
     key.relay.seen.clear()
     assert key.ask("update", "text") == "precondition_failed"
     assert key.texts() == ["old"]
-    assert len(set(re.findall(r"(?im)^idempotency-key: (.*)", "\n".join(key.relay.seen)))) == 25
+    assert len(set(re.findall(r"(?im)^idempotency-key: (.*)", "\n".join(key.relay.seen)))) == 36
 
 
 def test_update_notices_a_new_description_of_the_same_bytes(key_in: KeyIn) -> None:
@@ -342,6 +342,17 @@ def test_update_needs_only_the_quorums_of_the_caller(key_in: KeyIn, last_host: s
     assert key.ask("update", "text", "one") == ("key_deleted" if bucket == "logins" else "ok")
     after = request("GET", read_url, timeout=TIMEOUT_S)
     assert after.status == 404 if bucket == "logins" else after.text == "mine"
+
+
+def test_update_keeps_its_condition_with_the_quorums_of_the_bucket(key_in: KeyIn) -> None:
+    def refuse() -> None:
+        raise Refusal(503, "quorum_unavailable", "not_applied")
+
+    key = key_in("profiles")
+    key.put("old")
+    key.relay.before_next_write(refuse)
+    assert key.ask("update", "text") == "quorum_unavailable"
+    assert key.texts() == ["old"]
 
 
 def test_update_has_no_condition_where_siblings_are_kept(key_in: KeyIn) -> None:

@@ -210,6 +210,7 @@ export class Bucket {
   ): Promise<WriteResult | AtollError> {
     const { key, options, condition } = state;
     const hasCondition = condition.ifMatch !== undefined || condition.ifNoneMatch !== undefined;
+    const hasQuorum = options.r !== undefined || options.w !== undefined;
     let found = merged;
     let isGuardWaived = false;
     for (;;) {
@@ -226,7 +227,7 @@ export class Bucket {
         // If the write may have been applied, another one could apply the merge twice.
         if (!(error instanceof AtollError) || error.outcome === 'unknown') throw error;
         if (['too_many_siblings', 'conflict'].includes(error.code)) return error;
-        const isUnchecked = !hasCondition && UNCHECKED.includes(error.code);
+        const isUnchecked = hasQuorum && !hasCondition && UNCHECKED.includes(error.code);
         if (!isGuarded || !(isUnchecked || error.code === 'precondition_failed')) throw error;
         found = await this.#get(key, options, readForUpdate);
         if (isUnchecked && found.read.etag === read.etag) isGuardWaived = true;

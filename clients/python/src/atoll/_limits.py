@@ -122,8 +122,8 @@ REFUSAL_MEMORY = 2 * BACKOFF_MAX
 OFFER_FRACTION = 0.25
 OFFER_INTERVAL = 1.0
 
-# Reads and merges of one update that meets conflicts.
-UPDATE_ROUNDS = 5
+# Reads and merges of one update that meets conflicts. Sixteen writers of one key need about half of them.
+UPDATE_ROUNDS = 16
 # Writes that one update repeats without a new merge, because only the ETag has changed, as it does in a touch.
 UPDATE_RESENDS = 20
 

@@ -110,11 +110,12 @@ class _Steps:
         """Writes the result of one merge, and repeats that while the value is unchanged. It returns an error that calls for a new merge."""
         found = merged
         is_guarded = merged.is_lww
+        has_quorum = self.r is not None or self.w is not None
         while True:
             try:
                 return (yield from self._write(found, replacement, is_guarded))
             except AtollError as error:
-                is_unchecked = is_guarded and error.code in _UNCHECKED
+                is_unchecked = is_guarded and has_quorum and error.code in _UNCHECKED
                 # If the write may have happened, another one could apply the merge twice.
                 if error.outcome == "unknown" or not (is_unchecked or error.code in _CONFLICTS):
                     raise

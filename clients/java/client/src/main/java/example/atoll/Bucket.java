@@ -12,7 +12,7 @@ import java.util.stream.Stream;
  */
 public final class Bucket {
   /** A key that still conflicts after so many merges has too many writers for another to help. */
-  private static final int MAX_UPDATE_ROUNDS = 5;
+  private static final int MAX_UPDATE_ROUNDS = 16;
 
   /** Writes that one update repeats without a new merge, because only the ETag has changed. */
   private static final int MAX_UPDATE_RESENDS = 20;
@@ -144,10 +144,10 @@ public final class Bucket {
    * kept too, but a value that is stored as JSON keeps only a JSON type, such as {@code
    * application/ld+json}. Text and bytes keep a JSON type only if they are JSON.
    *
-   * <p>An update is not atomic: concurrent updates become siblings, and equal ones collapse, so
-   * count with {@link Change#increment} instead. It refuses a CRDT with {@link
-   * ErrorCodes#WRONG_TYPE}. After an unknown outcome it is not retryable, because the function
-   * could be applied twice.
+   * <p>In a last-write-wins bucket, concurrent updates lose nothing. Elsewhere they become
+   * siblings, and equal ones collapse, so count with {@link Change#increment} there. It refuses a
+   * CRDT with {@link ErrorCodes#WRONG_TYPE}. After an unknown outcome it is not retryable, because
+   * the function could be applied twice.
    *
    * @param merge turns zero or more siblings into a value as for {@link #put}, or into an {@link
    *     UpdateAction}; it runs again after a conflict, and in a last-write-wins bucket if the value
@@ -188,7 +188,8 @@ public final class Bucket {
         } catch (AtollException e) {
           refusal = failureOfUpdate(e);
         }
-        boolean isUnchecked = isGuarded && UNCHECKED.stream().anyMatch(refusal::hasCode);
+        boolean isUnchecked =
+            isGuarded && chosen.hasQuorum && UNCHECKED.stream().anyMatch(refusal::hasCode);
         boolean isConflict = CONFLICTS.stream().anyMatch(refusal::hasCode);
         if (refusal.outcome() == Outcome.UNKNOWN || !(isUnchecked || isConflict)) {
           throw refusal;

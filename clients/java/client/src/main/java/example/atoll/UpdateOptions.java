@@ -10,6 +10,7 @@ public final class UpdateOptions {
   Consumer<WriteOptions<?>> write = options -> {};
   Consumer<PutOptions> put = options -> {};
   boolean hasMetadata;
+  boolean hasQuorum;
 
   UpdateOptions() {}
 
@@ -22,6 +23,7 @@ public final class UpdateOptions {
 
   /** Sets {@code r}, the number of replicas that must respond. */
   public UpdateOptions readQuorum(Quorum quorum) {
+    hasQuorum = true;
     get = get.andThen(options -> options.readQuorum(quorum));
     return this;
   }
@@ -34,6 +36,7 @@ public final class UpdateOptions {
 
   /** Sets {@code w}, the number of replicas that must acknowledge a write. */
   public UpdateOptions writeQuorum(Quorum quorum) {
+    hasQuorum = true;
     write = write.andThen(options -> options.writeQuorum(quorum));
     return this;
   }
