@@ -36,6 +36,12 @@ function request()
     n = n + 1
     return wrk.format("PUT", "/v1/kv/cost/new" .. first .. "-" .. n .. "%(query)s", nil, value)
 end""",
+    "create": """
+local n, first = 0, math.random(2 ^ 39)
+function request()
+    n = n + 1
+    return wrk.format("PUT", "/v1/kv/cost/new" .. first .. "-" .. n, {["If-None-Match"] = "*"}, value)
+end""",
 }
 
 # A batch with a failed item ends wrk without its report.

@@ -37,6 +37,7 @@ ROWS = {
     "put, overwrite": Row("put", 64),
     "put buffered": Row("put", 64, "?durability=buffered"),
     "put, new key": Row("new", 64),
+    "put, if absent": Row("create", 64),
     "save of a session": Row("save", 64),
     # The figures are those of one item.
     "get, batch of 100": Row("get", 8, batch=100),
@@ -95,6 +96,13 @@ def table(first: list[Measured], turns: list[Measured]) -> dict[str, float]:
     }
 
 
+def takes_part(system: System, row: Row) -> bool:
+    """False if the system has no such load."""
+    if row.operation == "create":
+        return isinstance(system, Atoll | Etcd)
+    return isinstance(system, Atoll) or not (row.query or row.batch or row.operation == "bare")
+
+
 def compare(systems: Sequence[System], rows: dict[str, Row], rounds: int) -> dict[str, dict[str, dict[str, float]]]:
     """The tables of all systems, by their names."""
     memory = {system.name: [system.memory_mb()] for system in systems}
@@ -107,7 +115,7 @@ def compare(systems: Sequence[System], rows: dict[str, Row], rounds: int) -> dic
     for _ in range(rounds):
         for name, row in rows.items():
             for system in systems:
-                if isinstance(system, Atoll) or not (row.query or row.batch or row.operation == "bare"):
+                if takes_part(system, row):
                     if row.operation == "save":
                         # Atoll's sessions displace the keys of the other rows from its memtables. That checkpoint is no cost of a save.
                         system.load(row, SECONDS)

@@ -20,6 +20,16 @@ function request()
     return wrk.format("POST", "/v3/kv/%s", {["Content-Type"] = "application/json"}, '{"key":"' .. key .. '"' .. body .. '}')
 end
 """
+CREATE = """
+local value, n, first = '%s', 0, math.random(2 ^ 39)
+function request()
+    n = n + 1
+    local key = string.format("%%012d%%012d", first, n)
+    local compare = '{"key":"' .. key .. '","target":"CREATE","create_revision":"0"}'
+    local put = '{"request_put":{"key":"' .. key .. '","value":"' .. value .. '"}}'
+    return wrk.format("POST", "/v3/kv/txn", {["Content-Type"] = "application/json"}, '{"compare":[' .. compare .. '],"success":[' .. put .. ']}')
+end
+"""
 # Letters and digits in groups of four are base64 as well.
 NEW_KEY = 'key = string.format("%012d%012d", first, n)'
 
@@ -56,6 +66,8 @@ class Etcd(System):
 
     def load(self, row: Row, seconds: float) -> Seen:
         """One load."""
+        if row.operation == "create":
+            return wrk(self.folder, CREATE % text(b"x" * VALUE_BYTES), self.urls, row, seconds)
         keys = "{{{}}}".format(",".join(f'"{text(b"key%d" % number)}"' for number in range(KEYS)))
         body = "" if row.operation == "get" else f',"value":"{text(b"x" * VALUE_BYTES)}"'
         if row.operation == "save":

@@ -35,7 +35,8 @@ end
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """A load: `bare`, `get`, `put` over a key, `new` for a put of a new key, or `save` for a put that also restarts the key's TTL."""
+    """A load: `bare`, `get`, `put` over a key, `new` for a put of a new key, `create` for one on the condition that the key is absent,
+    or `save` for a put that also restarts the key's TTL."""
 
     operation: str
     clients: int
