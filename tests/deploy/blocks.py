@@ -17,6 +17,7 @@ READ = {
     ("docs/api.md", "python import time"): "clients",
     ("docs/carts.md", "python"): "orders",
     ("docs/modelling.md", "python"): "orders",
+    ("docs/once.md", "python"): "examples",
     ("docs/feed.md", "python"): "clients",
     ("docs/monitoring.md", "rate("): "monitoring",
     ("docs/monitoring.md", "curl"): "monitoring",

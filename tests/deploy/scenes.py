@@ -21,7 +21,7 @@ SCENES = [
     Scene(["docs/tour.md", "docs/carts.md"]),
     Scene(["docs/security.md"], "atoll dev --secure"),
     Scene(["docs/api.md", "docs/loading.md"]),
-    Scene(["docs/types.md", "docs/modelling.md"]),
+    Scene(["docs/types.md", "docs/modelling.md", "docs/once.md"]),
     Scene(["docs/backups.md"], "atoll dev --hosts 1"),
     Scene(["README.md", "docs/buckets.md", "docs/feed.md"]),
     Scene(["docs/reliability.md"]),
