@@ -135,9 +135,9 @@ pub const RING_POLL: Duration = Duration::from_secs(10);
 /// failures must not become a burst of ring downloads.
 pub const RING_REFRESH_PAUSE: Duration = Duration::from_millis(100);
 
-/// Maximum rounds of one [`update`](crate::Bucket::update). Each reads and merges. Sixteen writers of one key
-/// need about half of them.
-pub const UPDATE_ROUNDS_MAX: usize = 16;
+/// Maximum rounds of one [`update`](crate::Bucket::update). Each reads and merges. Among sixteen writers of one
+/// key, a round wins at least one time in four, so one update in a million needs more.
+pub const UPDATE_ROUNDS_MAX: usize = 50;
 
 /// Times that one update sends its result again without a merge, because the key was only touched.
 pub const UPDATE_RESENDS_MAX: usize = 20;

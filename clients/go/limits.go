@@ -26,7 +26,7 @@ const (
 	// Calls per page or batch request, so that a long job outlasts a short failure.
 	maxRounds = 4
 	// Merges per update. A key that still conflicts has too many writers for another to help.
-	maxUpdateRounds = 16
+	maxUpdateRounds = 50
 	// Writes that one update repeats without a new merge, because only the ETag has changed, as it does in a touch.
 	maxUpdateResends = 20
 )

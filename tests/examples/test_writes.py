@@ -291,14 +291,14 @@ def test_update_outlasts_touches(key_in: KeyIn, bucket: str) -> None:
     assert expiry <= datetime.now(UTC) + timedelta(hours=1)
 
 
-def test_update_gives_up_after_20_resends_and_16_merges(key_in: KeyIn) -> None:
+def test_update_gives_up_after_20_resends_and_50_merges(key_in: KeyIn) -> None:
     key = key_in("profiles")
     key.put("old")
     touch_before_writes(key, 100)
     key.relay.seen.clear()
     assert key.ask("update", "text") == "precondition_failed"
     assert key.texts() == ["old"]
-    assert len(set(re.findall(r"(?im)^idempotency-key: (.*)", "\n".join(key.relay.seen)))) == 36
+    assert len(set(re.findall(r"(?im)^idempotency-key: (.*)", "\n".join(key.relay.seen)))) == 70
 
 
 def test_update_notices_a_new_description_of_the_same_bytes(key_in: KeyIn) -> None:

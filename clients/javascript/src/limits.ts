@@ -107,7 +107,7 @@ export const BACKOFF_MS_MAX = 1_000;
 export const ROUNDS = 4;
 
 /** Merges of an update, as in the other clients. In an `lww` bucket, the concurrent updates of a key take turns. */
-export const UPDATE_ROUNDS = 16;
+export const UPDATE_ROUNDS = 50;
 
 /** Writes that one update repeats without a new merge, because only the ETag has changed, as it does in a touch. */
 export const UPDATE_RESENDS = 20;

@@ -122,8 +122,9 @@ REFUSAL_MEMORY = 2 * BACKOFF_MAX
 OFFER_FRACTION = 0.25
 OFFER_INTERVAL = 1.0
 
-# Reads and merges of one update that meets conflicts. Sixteen writers of one key need about half of them.
-UPDATE_ROUNDS = 16
+# Reads and merges of one update that meets conflicts. Among sixteen writers of one key, a merge wins at least one time in four, so one
+# update in a million needs more.
+UPDATE_ROUNDS = 50
 # Writes that one update repeats without a new merge, because only the ETag has changed, as it does in a touch.
 UPDATE_RESENDS = 20
 

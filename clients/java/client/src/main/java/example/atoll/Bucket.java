@@ -12,7 +12,7 @@ import java.util.stream.Stream;
  */
 public final class Bucket {
   /** A key that still conflicts after so many merges has too many writers for another to help. */
-  private static final int MAX_UPDATE_ROUNDS = 16;
+  private static final int MAX_UPDATE_ROUNDS = 50;
 
   /** Writes that one update repeats without a new merge, because only the ETag has changed. */
   private static final int MAX_UPDATE_RESENDS = 20;
