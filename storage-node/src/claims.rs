@@ -18,7 +18,7 @@ impl Node {
     /// Claims `key` for an attempt of `put`. The record is read afterwards.
     pub(crate) fn take_claim(&self, key: KeyHash, claim: KeyClaim, put: PutId) -> ClaimReply {
         let is_writable = self.store.state().takes_writes() && !self.space.is_stalled();
-        let reply = self.claims.lock().take(key, claim, is_writable, self.clock.mono());
+        let reply = self.claims.lock().take(key, claim, put, is_writable, self.clock.mono());
         ClaimReply { success: self.store.dedup_cache().success(key, put), ..reply }
     }
 

@@ -163,11 +163,19 @@ pub const DOUBTED_PUTS_MAX: usize = 4;
 /// faster, and after a dead coordinator most of the default timeout is left.
 pub const KEY_CLAIM_TIME: std::time::Duration = std::time::Duration::from_millis(500);
 
+/// Attempts of one put that hold claims at once. The oldest lapses for a further one.
+pub const KEY_CLAIM_ATTEMPTS_MAX: usize = 4;
+
 /// Least time for which a replica remembers a claim that has not ended: the longest request.
 pub const KEY_CLAIM_MEMORY: std::time::Duration = std::time::Duration::from_millis(TIMEOUT_MS_MAX);
 
 /// Claims that a replica remembers, at about 100 bytes each. Far fewer writes run at once.
 pub const KEY_CLAIMS_MAX: usize = 65_536;
+
+/// The first and the longest pause before a write reads again, because a replica was still storing another
+/// attempt of it. The pauses double, so they wait half a second in all.
+pub const TWIN_PAUSE_MIN: std::time::Duration = std::time::Duration::from_millis(2);
+pub const TWIN_PAUSE_MAX: std::time::Duration = std::time::Duration::from_millis(256);
 
 /// Longest pause in milliseconds before a conditional write claims a busy key again. The first is at most
 /// two, about one commit, and each further one doubles that.

@@ -1,6 +1,6 @@
 //! Claims: of several conditional writes that have checked one version, at most one succeeds.
 //!
-//! The read of such a write also *claims* the key at the replicas. A replica grants one claim at a time, before
+//! The read of such a write also *claims* the key at the replicas. A replica grants it to one put at a time, before
 //! it reads its record. The commit of the write ends the claim there. Claims are only in memory.
 //!
 //! Invariants:

@@ -56,7 +56,7 @@ impl World {
         let key = object(key).position();
         let is_writable = !self.refuses_writes(at) || self.config.is(Mutant::StalledDiskGrants);
         let now = if self.config.is(Mutant::ClaimNeverLapses) { Mono(0) } else { self.now };
-        let reply = self.nodes[at].claims.table.take(key, claim, is_writable, now);
+        let reply = self.nodes[at].claims.table.take(key, claim, put, is_writable, now);
         let reply = ClaimReply { success: self.cache(at).success(key, put), ..reply };
         if reply.lapsed != Hlc::default() {
             self.covered("claim lapsed");

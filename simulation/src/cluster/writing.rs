@@ -136,6 +136,7 @@ impl World {
                 Some(Mutant::ChangeTakesFoundGeneration) => ClusterVersion::V0_10,
                 _ => ClusterVersion::LATEST,
             },
+            bucket_version: ClusterVersion::LATEST,
             has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
             delete_wins: self.delete_wins(at, key),
             reaches_owners: reaches_owners(node.id, self.sets(at, key), |peer| {

@@ -164,6 +164,7 @@ impl Request<'_> {
             settled: self.settled,
             has_fallbacks: !self.sets.fallbacks.is_empty(),
             cluster_version: ClusterVersion::LATEST,
+            bucket_version: ClusterVersion::LATEST,
             deadline: self.deadline(),
             guard: ExpiryGuard::new(false, w, pw),
             delete_wins: self.region.view.delete_wins(self.object.bucket()),

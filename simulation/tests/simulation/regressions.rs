@@ -29,6 +29,17 @@ const BUFFERED_AT_FALLBACKS: Kind = Kind {
     },
     ..BUFFERED
 };
+const REBUILDING_AMID_OUTAGES: Kind = Kind {
+    name: "regressions",
+    of: |seed| SimConfig {
+        stalled_agents: true,
+        loss: 150,
+        cuts: true,
+        freezes: true,
+        ..SimConfig::rebuilding(seed)
+    },
+    ..REBUILDING
+};
 const RETRIES_AFTER_RESTART: Kind = Kind {
     name: "regressions",
     of: |seed| SimConfig { clients: 8, ..SimConfig::retrying(30 * seed + 3) },
@@ -43,13 +54,13 @@ const REGRESSIONS: &[Regression] = &[
     (RANDOM, 106_688, &["write with w=any at a node that substitutes for no replica"]),
     (STRICT, 89, &["supposed holder returned a record of an incomplete partition"]),
     (STRICT, 2, &["strict read learns of a holder from a replica"]),
-    (REBUILDING, 375, &["receiver of a running hint passed its record on"]),
+    (REBUILDING_AMID_OUTAGES, 15, &["receiver of a running hint passed its record on"]),
     (REBUILDING, 0, &["strict write reaches only half of the old and new replicas"]),
     (REAPING, 2, &["stray copy handed over", REAPED]),
     (REAPING, 47, &["older by its stamp than it is"]),
     (ONE_EPOCH, 2, &["first dot follows the reaped counters of another key"]),
     (BUFFERED, 414, &["hint flushed for a disk that loses data", BUFFER_LOST]),
-    (BUFFERED_AT_FALLBACKS, 3, &["stray copy flushed", BUFFER_LOST]),
+    (BUFFERED_AT_FALLBACKS, 31, &["stray copy flushed", BUFFER_LOST]),
     (EDITING, 309, &["idempotency key of a cart's increment looked reused"]),
     (EDITING, 626, &["touch read a gap in its coordinator's dots"]),
     (EDITING, 138, &["logout saw one of two attempts of a plain login"]),

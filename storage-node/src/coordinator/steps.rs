@@ -56,7 +56,9 @@ pub(super) async fn run(
     }
     let now = || Now { mono: node.clock.mono(), wall: node.clock.wall() };
     let mut own = Own { node, request };
-    let (mut op, mut effect) = WriteOp::start(write, plan, &mut own, now());
+    let (op, mut effect) = WriteOp::start(write, plan, &mut own, now());
+    let mut running = Running { op, node, request };
+    let op = &mut running.op;
     loop {
         release(node, request, op.take_release());
         // The other steps are boxed: inline they would enlarge the future of every put.
@@ -83,6 +85,21 @@ pub(super) async fn run(
             Ok(event) => op.on_event(event, &mut own, now()),
             Err(withdrawn) => op.fail(withdrawn),
         };
+    }
+}
+
+/// A write that releases its claim if its client hangs up.
+struct Running<'a> {
+    op: WriteOp,
+    node: &'a Node,
+    request: &'a Request,
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        let nodes = || self.request.replicas.write_targets();
+        let abandoned = self.op.claim_to_abandon().map(|id| Release { id, nodes: nodes() });
+        release(self.node, self.request, abandoned);
     }
 }
 
@@ -125,6 +142,7 @@ fn write_plan(node: &Node, request: &Request, put_plan: &PutPlan<'_>) -> WritePl
         has_fallbacks: !request.replicas.fallbacks.is_empty(),
         settled: request.view.settled_time(request.object.bucket()),
         cluster_version: request.view.cluster_version(),
+        bucket_version: request.view.version_of(request.object.bucket()),
         deadline: request.deadline,
         guard: ExpiryGuard::new(node.status.doubts_clock(), w, put_plan.pw),
     }
@@ -175,7 +193,8 @@ struct Own<'a> {
 
 impl OwnReplica for Own<'_> {
     fn is_in_region(&self, node: NodeId) -> bool {
-        self.request.view.node(node).is_some()
+        let view = &self.request.view;
+        view.node(node).is_some() || !view.is_shared(self.request.object.bucket())
     }
 
     fn record(&mut self) -> Record {

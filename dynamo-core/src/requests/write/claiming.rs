@@ -4,11 +4,14 @@
 //! key is busy, the attempt releases its claim, pauses for a random time, and reads again. It never releases a
 //! claim under which it has made a version: the next writer must learn of that stamp.
 //!
+//! A write that the coordinator's own record would refuse reads without a claim first, so that it keeps no other waiting.
+//!
 //! If the last write wins, the stamp of the claim exceeds all that the read has found. It is the router's proposal
 //! as long as that does, so the attempts of a write usually share their rank.
 //!
 //! A retry that finds an earlier attempt cannot tell from the record whether that was replaced, or has lost.
 //! It succeeds if a replica remembers the success. Otherwise it needs a claim and a [proof](is_only_write).
+//! An attempt that another region has stored needs none, because each region has its own winner.
 
 use std::time::Duration;
 
@@ -71,6 +74,10 @@ pub(super) struct Claimant {
     rounds: u32,
     /// The coordinator's clock of the key before the last read. A fallback's own record is in no read.
     own_clock: Dvv,
+    /// True if the next read takes no claim.
+    expects_refusal: bool,
+    /// True if it has paused for the success of another attempt.
+    has_waited: bool,
     open: Option<Release>,
     released: Option<Release>,
 }
@@ -95,6 +102,8 @@ impl Claimant {
             began: now.mono,
             rounds: 0,
             own_clock: local.clock().clone(),
+            expects_refusal: false,
+            has_waited: false,
             open: None,
             released: None,
         };
@@ -107,8 +116,21 @@ impl Claimant {
         self.proposal
     }
 
+    /// Lets the first read go without a claim.
+    pub(super) fn expect_refusal(&mut self) {
+        self.expects_refusal = true;
+    }
+
+    /// The claim under which no version has been made yet.
+    pub(super) fn open_claim(&self) -> Option<ClaimId> {
+        self.open.as_ref().map(|open| open.id)
+    }
+
     /// Releases the last claim, and makes the next.
-    pub(super) fn claim(&mut self, own: &mut impl OwnReplica) -> KeyClaim {
+    pub(super) fn claim(&mut self, own: &mut impl OwnReplica) -> Option<KeyClaim> {
+        if std::mem::take(&mut self.expects_refusal) {
+            return None;
+        }
         self.release();
         if self.rounds > 0 {
             let local = own.record();
@@ -117,7 +139,7 @@ impl Claimant {
         }
         let id = ClaimId(own.random());
         self.open = Some(Release { id, nodes: Vec::new() });
-        KeyClaim { id, stamp: self.proposal.rank.stamp }
+        Some(KeyClaim { id, stamp: self.proposal.rank.stamp })
     }
 
     /// Notes the nodes that may hold the present claim after its read.
@@ -155,7 +177,10 @@ impl Claimant {
         own: &mut impl OwnReplica,
         now: Mono,
     ) -> Next {
-        let Some(id) = self.open.as_ref().map(|open| open.id) else { return Next::TooFew };
+        let Some(id) = self.open_claim() else {
+            self.exceed(seen.rank_to_exceed());
+            return Next::Pause(Duration::ZERO);
+        };
         let basis = self.basis(seen, is_replay);
         let store = |granters, is_hinted| Next::Store(HeldClaim { id, granters, basis, is_hinted });
         if let Some(success) = grants.success.filter(|_| is_replay) {
@@ -183,14 +208,16 @@ impl Claimant {
         if !is_replay {
             return store(Some(grants.granters), false);
         }
+        // The other request of a double click may be just about to succeed.
+        let until = plan.deadline.min(self.began.plus(KEY_CLAIM_TIME));
         if self.names_version && is_only_write(self.subject, seen, is_lww.then_some(grants.lapsed))
         {
             // The earlier attempt may have had no claim, and so have outranked a write that had one.
             let is_hinted = is_lww && !is_strict && (plan.has_fallbacks || has_hinted(seen));
-            return store(Some(grants.granters), is_hinted);
+            let waits = is_hinted && !std::mem::replace(&mut self.has_waited, true);
+            let pause = waits.then(|| self.pause(until, own, now)).flatten();
+            return pause.unwrap_or_else(|| store(Some(grants.granters), is_hinted));
         }
-        // The other request of a double click may be just about to succeed.
-        let until = plan.deadline.min(self.began.plus(KEY_CLAIM_TIME));
         self.pause(until, own, now).unwrap_or(Next::Unproven)
     }
 

@@ -111,6 +111,8 @@ pub struct WritePlan {
     /// The settled time of the bucket.
     pub settled: WallMs,
     pub cluster_version: ClusterVersion,
+    /// The version whose formats the bucket may use.
+    pub bucket_version: ClusterVersion,
     /// Deadline of the response.
     pub deadline: Mono,
     pub guard: ExpiryGuard,

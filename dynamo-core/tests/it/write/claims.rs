@@ -1,6 +1,6 @@
 //! The claims of conditional writes and of bucket changes: their tables, and their messages.
 
-use dynamo_core::id::KeyHash;
+use dynamo_core::id::{KeyHash, PutId};
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{BUCKET_CLAIM_TIME, KEY_CLAIM_MEMORY, KEY_CLAIM_TIME, KEY_CLAIMS_MAX};
 use dynamo_core::membership::buckets::claims::{self as buckets, BucketClaim, BucketClaims};
@@ -28,38 +28,56 @@ fn reply(grant: Grant, lapsed: u64) -> ClaimReply {
 #[test]
 fn a_key_has_one_claim_until_that_ends_or_lapses() {
     let mut claims = KeyClaims::default();
-    assert_eq!(claims.take(KEY, claim(1), true, Mono(0)), reply(Grant::Held, 0));
-    assert_eq!(claims.take(KEY, claim(1), true, Mono(1)), reply(Grant::Held, 0));
-    assert_eq!(claims.take(KEY, claim(2), true, Mono(1)), reply(Grant::Busy, 0));
+    assert_eq!(claims.take(KEY, claim(1), PutId(1), true, Mono(0)), reply(Grant::Held, 0));
+    assert_eq!(claims.take(KEY, claim(1), PutId(1), true, Mono(1)), reply(Grant::Held, 0));
+    assert_eq!(claims.take(KEY, claim(2), PutId(2), true, Mono(1)), reply(Grant::Busy, 0));
     assert!(!claims.end(KEY, ClaimId(2)));
     assert!(claims.end(KEY, ClaimId(1)));
-    assert_eq!(claims.take(KEY, claim(3), true, Mono(0)), reply(Grant::Held, 0));
+    assert_eq!(claims.take(KEY, claim(3), PutId(3), true, Mono(0)), reply(Grant::Held, 0));
 
     let later = Mono(0).plus(KEY_CLAIM_TIME);
-    assert_eq!(claims.take(KEY, claim(4), true, later), reply(Grant::Held, 3));
+    assert_eq!(claims.take(KEY, claim(4), PutId(4), true, later), reply(Grant::Held, 3));
     assert!(claims.end(KEY, ClaimId(4)));
     // The request for the lapsed claim arrives a second time.
-    assert_eq!(claims.take(KEY, claim(3), true, later), reply(Grant::Busy, 3));
+    assert_eq!(claims.take(KEY, claim(3), PutId(3), true, later), reply(Grant::Busy, 3));
     assert!(!claims.end(KEY, ClaimId(3)));
+}
+
+#[test]
+fn a_later_attempt_does_not_end_the_claim_of_a_slow_one() {
+    let mut claims = KeyClaims::default();
+    let later = Mono(0).plus(KEY_CLAIM_TIME);
+    let put = PutId(1);
+    claims.take(KEY, claim(1), put, true, Mono(0));
+    assert_eq!(claims.take(KEY, claim(2), put, true, Mono(1)), reply(Grant::Busy, 0));
+    assert_eq!(claims.take(KEY, claim(3), put, false, later), reply(Grant::Unwritable, 0));
+    assert_eq!(claims.take(KEY, claim(4), put, true, later), reply(Grant::Held, 0));
+    assert!(claims.end(KEY, ClaimId(1)));
+    assert_eq!(claims.take(KEY, claim(5), PutId(2), true, later), reply(Grant::Busy, 0));
+
+    let last = later.plus(KEY_CLAIM_TIME);
+    assert_eq!(claims.take(KEY, claim(6), put, true, last), reply(Grant::Held, 0));
+    assert!(claims.end(KEY, ClaimId(6)));
+    assert_eq!(claims.take(KEY, claim(7), PutId(2), true, last), reply(Grant::Held, 4));
 }
 
 #[test]
 fn a_store_that_refuses_writes_still_tells_of_earlier_claims() {
     let mut claims = KeyClaims::default();
-    claims.take(KEY, claim(1), true, Mono(0));
+    claims.take(KEY, claim(1), PutId(1), true, Mono(0));
     claims.lapse(KEY, ClaimId(1));
-    assert_eq!(claims.take(KEY, claim(2), true, Mono(0)), reply(Grant::Held, 1));
-    assert_eq!(claims.take(KEY, claim(3), false, Mono(0)), reply(Grant::Unwritable, 2));
+    assert_eq!(claims.take(KEY, claim(2), PutId(2), true, Mono(0)), reply(Grant::Held, 1));
+    assert_eq!(claims.take(KEY, claim(3), PutId(3), false, Mono(0)), reply(Grant::Unwritable, 2));
 }
 
 #[test]
 fn claims_are_forgotten_by_their_age_and_their_number() {
     let mut claims = KeyClaims::default();
-    claims.take(KEY, claim(1), true, Mono(0));
+    claims.take(KEY, claim(1), PutId(1), true, Mono(0));
     let later = Mono(0).plus(KEY_CLAIM_MEMORY);
-    assert_eq!(claims.take(KEY, claim(2), true, later), reply(Grant::Held, 0));
+    assert_eq!(claims.take(KEY, claim(2), PutId(2), true, later), reply(Grant::Held, 0));
     for key in 2..=KEY_CLAIMS_MAX as u128 + 1 {
-        claims.take(KeyHash(key), claim(3), true, later);
+        claims.take(KeyHash(key), claim(3), PutId(3), true, later);
     }
     assert!(!claims.end(KEY, ClaimId(2)));
 }

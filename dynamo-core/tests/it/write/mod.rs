@@ -164,6 +164,7 @@ impl Run {
             n: 3,
             has_fallbacks: true,
             cluster_version: ClusterVersion::LATEST,
+            bucket_version: ClusterVersion::LATEST,
             settled: WallMs(0),
             deadline: Mono(2_000_000),
             guard: ExpiryGuard::new(false, w, 0),
@@ -249,9 +250,31 @@ fn write_reads_only_what_it_needs() {
 }
 
 #[test]
+fn write_reads_again_while_a_replica_stores_another_attempt() {
+    let under_way = || {
+        let (kind, replicas) = (GetFailureKind::QuorumUnavailable, Vec::new());
+        let failure = GetFailure { kind, required: 2, got: 1, replicas, is_put_under_way: true };
+        WriteEvent::Read(Err(failure))
+    };
+    let again = |run: Run| run.then("check 2", under_way()).then("pause", WriteEvent::Pause);
+    let mut run = Run::start(write(value()), Lww);
+    again(Run::start(write(value()), Lww)).then("check 2", nothing_found()).is("put");
+    for _ in 0..8 {
+        run = again(run);
+    }
+    assert!(run.then("check 2", under_way()).shown().starts_with("Read"), "it gives up");
+}
+
+#[test]
 fn write_is_not_applied_if_its_read_fails() {
     let (kind, replicas) = (GetFailureKind::Deadline, Vec::new());
-    let failed = WriteEvent::Read(Err(GetFailure { kind, required: 2, got: 1, replicas }));
+    let failed = WriteEvent::Read(Err(GetFailure {
+        kind,
+        required: 2,
+        got: 1,
+        replicas,
+        is_put_under_way: false,
+    }));
     let run = Run::start(write(change(r#"{"increment":1}"#)), Siblings).then("check 2", failed);
     let WriteEffect::Respond(Err(failure)) = run.effect else { panic!("{}", run.shown()) };
     assert_eq!(failure.outcome(), Outcome::NotApplied);

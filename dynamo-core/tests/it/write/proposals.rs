@@ -183,7 +183,8 @@ fn a_plain_put_that_needs_one_copy_survives_a_failed_read() {
         hedge.attempt = Attempt { is_retry: true, has_idempotency_key, ..hedge.attempt };
         let mut run = Run::start_at(hedge, Lww, w, Own::default());
         let kind = GetFailureKind::QuorumUnavailable;
-        let failure = GetFailure { kind, required: w, got: 0, replicas: Vec::new() };
+        let failure =
+            GetFailure { kind, required: w, got: 0, replicas: Vec::new(), is_put_under_way: false };
         run.effect = run.op.on_event(WriteEvent::Read(Err(failure)), &mut run.own, now());
         run
     };
@@ -268,8 +269,13 @@ fn a_report_for_a_quorum_of_one_asks_a_replica_or_counts_a_fallback() {
     };
     let higher = Host::new(2, true).complete(write(Action::Delete)).record;
     assert_eq!(report_after(read(higher.clone())), (higher.rank(), 0));
-    let failure =
-        GetFailure { kind: GetFailureKind::Deadline, required: 1, got: 0, replicas: Vec::new() };
+    let failure = GetFailure {
+        kind: GetFailureKind::Deadline,
+        required: 1,
+        got: 0,
+        replicas: Vec::new(),
+        is_put_under_way: false,
+    };
     assert_eq!(report_after(WriteEvent::Read(Err(failure))), (minted(1).record.rank(), 1));
 }
 

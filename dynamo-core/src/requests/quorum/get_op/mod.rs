@@ -102,6 +102,8 @@ pub struct GetOp {
     /// The time until which the read of a last-write-wins or claiming write waits for a quorum of primaries.
     primaries_until: Option<Mono>,
     applied: Vec<AppliedPut>,
+    /// See [`GetFailure::is_put_under_way`].
+    is_put_under_way: bool,
     /// The replies to the claim, if it has one.
     claim_replies: Option<Vec<(NodeId, ClaimReply)>>,
     look_ups: Option<Box<LookUps>>,
@@ -173,6 +175,7 @@ impl GetOp {
             lookup_until,
             primaries_until: (is_ranked || claims).then_some(soon),
             applied: Vec::new(),
+            is_put_under_way: false,
             claim_replies: claims.then(Vec::new),
             look_ups: None,
             reconciliation: plan.reconciliation,
@@ -259,6 +262,7 @@ impl GetOp {
                 // A delete that found nothing has had the absence confirmed.
                 let holds =
                     if record.is_empty() { put == AppliedPut::nothing_to_delete() } else { holds };
+                self.is_put_under_way |= record.is_empty() && !holds;
                 (record, holds)
             }
             ReplicaReply::Absent { holds } => (Record::default(), holds),

@@ -61,6 +61,7 @@ impl GetOutcome {
                 required,
                 got,
                 replicas,
+                is_put_under_way: false,
             });
         }
         Ok(self)
@@ -91,6 +92,8 @@ pub struct GetFailure {
     /// Places that counted. If no node was asked because too few are reachable: places that are
     /// reachable.
     pub got: u8,
+    /// True if a replica did not count because it knew the put of the lookup, but had no record yet.
+    pub is_put_under_way: bool,
     /// The report of each replica.
     pub replicas: Vec<ReplicaReport>,
 }
@@ -140,7 +143,8 @@ impl GetOp {
         let (required, got) = counted.prospects(|_| Open::default());
         // If enough replies count, another one was missing.
         let required = if counted.is_reached() { got + 1 } else { required };
-        GetFailure { kind, required, got, replicas: self.reports() }
+        let is_put_under_way = self.is_put_under_way;
+        GetFailure { kind, required, got, replicas: self.reports(), is_put_under_way }
     }
 
     fn reports(&self) -> Vec<ReplicaReport> {

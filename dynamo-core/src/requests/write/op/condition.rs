@@ -2,14 +2,17 @@
 
 use super::{Step, WriteOp};
 use crate::id::PutId;
+use crate::params::Reconciliation;
 use crate::requests::quorum::{GetFailure, GetFailureKind, GetOutcome, PutLookup};
 use crate::requests::write::claiming::{Claimant, Next, Release};
 use crate::requests::write::{Now, OwnReplica, ReadNeeds, WriteEffect, WriteFailure};
-use crate::versions::apply::command::Action;
+use crate::versions::apply::command::{Action, PutCommand};
+use crate::versions::claims::{ClaimId, Success};
 use crate::versions::conditions::{check_condition, doubted_puts};
 use crate::versions::crdt::stored::is_crdt;
 use crate::versions::crdt::visible::read_context;
 use crate::versions::idempotency::cache::DedupCache;
+use crate::versions::lww::proposal::Subject;
 use crate::versions::messages::coordinate::Condition;
 use crate::versions::record::Record;
 
@@ -19,6 +22,45 @@ impl WriteOp {
         self.claimant.as_deref_mut().and_then(Claimant::take_release)
     }
 
+    /// The claim that a driver releases at all replicas if it drops the write now.
+    pub fn claim_to_abandon(&self) -> Option<ClaimId> {
+        let may_have_version = matches!(self.step, Step::Put | Step::Done);
+        self.claimant.as_ref().filter(|_| !may_have_version)?.open_claim()
+    }
+
+    /// The claimant of a write with this exclusive `condition`.
+    pub(super) fn claimant_of(
+        command: &mut PutCommand,
+        subject: Subject,
+        condition: &Condition,
+        own: &mut impl OwnReplica,
+        now: Now,
+    ) -> Box<Claimant> {
+        let attempt = &mut command.attempt;
+        // An earlier attempt may have raised its rank.
+        attempt.proposal.iter_mut().for_each(|it| it.is_repeated |= attempt.is_retry);
+        let local = own.record();
+        let mut claimant = Claimant::new(subject, attempt.proposal, condition, &local, now);
+        let check = |cache: &mut DedupCache| {
+            check_condition(condition, &local, command.put_id, cache.of(command.key), now.wall)
+        };
+        if !local.is_empty() && own.with_cache(check).is_err() {
+            claimant.expect_refusal();
+        }
+        if command.reconciliation == Reconciliation::Lww {
+            command.attempt.proposal = Some(claimant.proposal());
+        }
+        Box::new(claimant)
+    }
+
+    /// True if only other regions have stored attempts of the write.
+    fn is_from_other_region(&self, own: &mut impl OwnReplica) -> bool {
+        let (key, id) = (self.plan.key, self.command.put_id);
+        let authors: Vec<_> = own
+            .with_cache(|cache| cache.of(key).versions(id).map(|it| it.dot.actor.node).collect());
+        !authors.is_empty() && !authors.into_iter().any(|node| own.is_in_region(node))
+    }
+
     pub(super) fn release(&mut self) {
         self.claimant.iter_mut().for_each(|claimant| claimant.release());
     }
@@ -26,7 +68,7 @@ impl WriteOp {
     /// `needs` with a new claim, if the write takes claims.
     pub(super) fn claiming(&mut self, needs: ReadNeeds, own: &mut impl OwnReplica) -> ReadNeeds {
         let Some(claimant) = &mut self.claimant else { return needs };
-        let claim = Some(claimant.claim(own));
+        let claim = claimant.claim(own);
         let lookup = needs.lookup.map(|lookup| PutLookup { claim, ..lookup });
         ReadNeeds { lookup, pr: needs.pr.max(self.plan.pw), ..needs }
     }
@@ -87,8 +129,10 @@ impl WriteOp {
         own: &mut impl OwnReplica,
         now: Now,
     ) -> Option<WriteEffect> {
+        let is_foreign = is_replay && self.claimant.is_some() && self.is_from_other_region(own);
         let claimant = self.claimant.as_mut()?;
-        let grants = *read.grants.take().unwrap_or_default();
+        let mut grants = *read.grants.take().unwrap_or_default();
+        grants.success = grants.success.or(is_foreign.then_some(Success::Exclusive));
         let got = u8::try_from(grants.granters.len()).unwrap_or(u8::MAX);
         let failure =
             match claimant.next((&read.record, grants), is_replay, &self.plan, own, now.mono) {
@@ -113,7 +157,13 @@ impl WriteOp {
                 Next::TooFew => {
                     let kind = GetFailureKind::QuorumUnavailable;
                     let replicas = std::mem::take(&mut read.replicas);
-                    WriteFailure::Read(GetFailure { kind, required: got + 1, got, replicas })
+                    WriteFailure::Read(GetFailure {
+                        kind,
+                        required: got + 1,
+                        got,
+                        replicas,
+                        is_put_under_way: false,
+                    })
                 }
             };
         Some(self.fail(failure))

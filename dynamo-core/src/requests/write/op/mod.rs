@@ -1,29 +1,27 @@
 //! The state machine of a write.
 
 mod condition;
+mod failures;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::claiming::{Claimant, claims};
 use super::command::command_of;
 use super::needs::{Need, is_late};
 use super::renewal::skip_touch;
 use super::{
-    Now, Outranked, OwnReplica, ReadNeeds, STORE_DEADLINE, Write, WriteEffect, WriteEvent,
-    WriteFailure, WritePlan, Written,
+    Now, OwnReplica, ReadNeeds, Write, WriteEffect, WriteEvent, WriteFailure, WritePlan, Written,
 };
 use crate::id::PutId;
 use crate::params::Reconciliation;
-use crate::requests::quorum::{
-    GetFailure, GetFailureKind, GetOutcome, LocalFailure, Outcome, PutFailure, PutFailureKind,
-    PutLookup, PutOutcome,
-};
+use crate::requests::quorum::{GetFailure, GetFailureKind, GetOutcome, PutLookup, PutOutcome};
 use crate::time::WallMs;
 use crate::versions::apply::blind_delete::{context_to_delete, replies_needed};
 use crate::versions::apply::command::{Action, Base, PutCommand};
 use crate::versions::apply::delete_wins::{self, follows_deletes, local_delete};
 use crate::versions::apply::edit::{is_out_of_reach, to_touch};
-use crate::versions::apply::put::{Minted, PutRefusal};
+use crate::versions::apply::put::Minted;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::stored::is_crdt;
@@ -63,6 +61,8 @@ pub struct WriteOp {
     rank_to_exceed: Rank,
     /// The fallbacks that a read has relied on.
     read_fallbacks: u8,
+    /// The last pause for the record of another attempt.
+    twin_pause: Duration,
 }
 
 #[derive(Debug)]
@@ -92,16 +92,10 @@ impl WriteOp {
         let attempt = &mut command.attempt;
         attempt.is_retry |= attempt.sent.is_some_and(|sent| is_late(sent, now.wall));
         let exclusive = condition.as_ref().filter(|it| claims(&command.action, it, &plan));
-        let claimant = exclusive.map(|condition| {
-            // An earlier attempt may have raised its rank.
-            attempt.proposal.iter_mut().for_each(|it| it.is_repeated |= attempt.is_retry);
-            Box::new(Claimant::new(subject, attempt.proposal, condition, &own.record(), now))
-        });
+        let claimant = exclusive.map(|it| Self::claimant_of(&mut command, subject, it, own, now));
         let is_lww = plan.reconciliation == Reconciliation::Lww;
-        if let Some(claimant) = claimant.as_ref().filter(|_| is_lww) {
-            attempt.proposal = Some(claimant.proposal());
-        }
-        let to_propose = (is_lww && attempt.proposal.is_none()).then_some((subject, now.wall));
+        let has_proposal = command.attempt.proposal.is_some();
+        let to_propose = (is_lww && !has_proposal).then_some((subject, now.wall));
         let need = Need::of(&command, condition.is_some(), &plan, || own.record(), now.wall);
         let need = if claimant.is_some() { need.max(Need::Quorum) } else { need };
         let mut op = Self {
@@ -120,6 +114,7 @@ impl WriteOp {
             read_rank: Rank::default(),
             rank_to_exceed: Rank::default(),
             read_fallbacks: 0,
+            twin_pause: Duration::ZERO,
         };
         let is_doubted = plan.guard.is_on()
             && (plan.guard.refuses_action(&op.command.action)
@@ -157,7 +152,7 @@ impl WriteOp {
                         self.read_fallbacks = self.read_fallbacks.max(1);
                         self.put(own)
                     }
-                    Err(failure) => self.fail(WriteFailure::Read(failure)),
+                    Err(failure) => self.on_failed_read(failure, now),
                 }
             }
             (Step::Doubt(mut puts), WriteEvent::Read(read)) => {
@@ -357,7 +352,8 @@ impl WriteOp {
             // would be lost.
             (_, None) if follows_deletes(&self.command) && read.primaries == 0 => {
                 let (kind, replicas) = (GetFailureKind::AbsenceUnconfirmed, read.replicas.clone());
-                let failure = GetFailure { kind, required: 1, got: 0, replicas };
+                let failure =
+                    GetFailure { kind, required: 1, got: 0, replicas, is_put_under_way: false };
                 seen.is_empty().then_some(WriteFailure::Read(failure))
             }
             _ => None,
@@ -430,75 +426,5 @@ impl WriteOp {
         outcome.hinted = outcome.hinted.max(self.read_fallbacks).max(is_unproven.into());
         let (context, checked) = (self.command.context.take(), self.checked.take());
         WriteEffect::Respond(Ok(Written { outcome, minted, context, checked, is_skipped: false }))
-    }
-
-    /// The store has refused the proposal. A put or delete gets only one more, so that must exceed a whole
-    /// quorum. A change gets a third if a delete comes in between.
-    fn on_outranked(&mut self, stored: Rank, own: &mut impl OwnReplica) -> WriteEffect {
-        if !self.is_in_round(Round::First) && !delete_wins::is_behind(&self.command, stored) {
-            return self.fail(WriteFailure::Store(STORE_DEADLINE.to_owned()));
-        }
-        if self.need >= Need::Quorum {
-            return self.report(stored, own);
-        }
-        let lookup = PutLookup {
-            put: self.command.put_id,
-            waits_for_all: false,
-            is_optional: false,
-            claim: None,
-        };
-        let needs = Need::Quorum.read(lookup, false, &self.plan);
-        self.step = Step::ReadRank(stored);
-        // With w = 1, any one replica is a quorum. A coordinator that is no replica must still ask one.
-        WriteEffect::Read(ReadNeeds { explain: needs.explain && self.plan.w > 1, ..needs })
-    }
-
-    fn report(&mut self, stored: Rank, own: &mut impl OwnReplica) -> WriteEffect {
-        let deletes_all = self.is_delete() && self.command.context.is_none();
-        let context = deletes_all.then(|| read_context(&own.record(), None)).flatten();
-        let rank = context.iter().map(CausalContext::rank).fold(stored, Rank::join);
-        self.fail(WriteFailure::Outranked(Outranked {
-            rank: rank.join(self.rank_to_exceed),
-            hinted: self.read_fallbacks,
-            context: context.map(Box::new),
-        }))
-    }
-
-    fn on_refused(&mut self, failure: PutFailure, own: &mut impl OwnReplica) -> WriteEffect {
-        let id = self.command.put_id;
-        if failure.outcome == Outcome::Unknown {
-            self.claimant.iter_mut().for_each(|claimant| claimant.keep());
-            return self.fail(WriteFailure::Put(failure));
-        }
-        if self.has_found_nothing {
-            let dot = AppliedPut::nothing_to_delete().dot;
-            own.with_cache(|cache| cache.remove(id, self.plan.key, dot));
-        }
-        match failure.kind {
-            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Outranked(rank))) => {
-                self.on_outranked(rank, own)
-            }
-            // If another attempt was acknowledged before that write, the next read finds it.
-            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Replaced(rank))) => {
-                self.read_rank = rank;
-                self.rank_to_exceed = self.rank_to_exceed.max(rank);
-                self.read_again(own)
-            }
-            // A busy counter has outrun the context. Unless the next read finds another attempt, the
-            // write is not acknowledged yet, and may delete all that is there.
-            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
-                if self.has_found_context() =>
-            {
-                self.command.context = None;
-                self.read_again(own)
-            }
-            // A replica that the read has not asked may have a record that takes the write.
-            PutFailureKind::Local(LocalFailure::Refused(PutRefusal::Edit(_)))
-                if !self.is_refusal_final =>
-            {
-                self.read(self.ask_all(id), own)
-            }
-            _ => self.fail(WriteFailure::Put(failure)),
-        }
     }
 }
