@@ -72,6 +72,7 @@ def test_a_code_is_redeemed_once(servers):
         grants = together(servers, lambda server, _, code=code: server.redeem(code))
         assert [grant for grant in grants if grant] == [{"user": "alice"}]
     assert [servers[0].redeem(code) for code in ("", "invented", "\ud800")] == [None] * 3
+    assert servers[0].redeem(servers[0].issue_code("SAVE10", 900) + "\n") == "SAVE10"
 
 
 def test_a_name_has_one_owner(servers):
@@ -80,6 +81,10 @@ def test_a_name_has_one_owner(servers):
         won = together(servers, lambda server, place, name=name: server.claim_name(name.upper() if place % 2 else name, place))
         assert won.count(True) == 1
         assert [servers[0].claim_name(name, place) for place in range(4)] == won
+    assert [servers[0].claim_name(name, place) for place, name in enumerate(["Jos\xe9", "Jose\u0301"])] == [True, False]
+    for name in ("", "bob ", "bob\u200b", "b" * 65):
+        with pytest.raises(ValueError, match="letters and digits"):
+            servers[0].claim_name(name, 0)
 
 
 def test_stock_is_never_oversold(servers):

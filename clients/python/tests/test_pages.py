@@ -67,7 +67,7 @@ def test_the_examples_pass_the_type_checker(tmp_path):
     command = [sys.executable, "-m", "mypy", "--check-untyped-defs", "--cache-dir", Path(sys.prefix) / "mypy-examples", "."]
     report = subprocess.run(command, cwd=tmp_path, check=False, stdout=subprocess.PIPE, text=True).stdout
     errors = re.findall(r"^(\w+)\.py:\d+: error: (.*?)(?:;|  \[)", report, re.MULTILINE)
-    assert errors == [("misspelt", f'"GetResult" has no attribute "{name}"') for name in ("etga", "jsno")], report
+    assert errors == [("misspelt", f'"GetResult" has no attribute "{name}"') for name in ("etga", "etga", "jsno")], report
 
 
 def test_an_invented_session_id_makes_no_session(cluster, bucket):

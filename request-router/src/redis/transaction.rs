@@ -142,7 +142,8 @@ pub(super) fn aborted(failure: &Failure) -> Failure {
 fn not_one_write() -> Failure {
     Failure::unsupported(
         "Atoll runs a transaction only if it is one command on one key, a write of one key \
-         followed by its expiry, or nothing but deletes",
+         followed by its expiry, or nothing but deletes; with NX, put the expiry into the \
+         command, as in SET KEY VALUE NX EX 60",
     )
 }
 
