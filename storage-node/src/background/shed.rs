@@ -73,7 +73,7 @@ async fn pass(
     let view = node.view.load_full().ok_or("the ring is not known yet")?;
     let (reading, now) = (Arc::clone(node), node.clock.wall());
     let look = spawn_blocking(move || {
-        let settled = settled_times(view, reading.space.is_half_full());
+        let settled = settled_times(view, reading.space.check_crowded());
         reading.store.has_expired(now, &settled).map(|is_due| is_due.then_some(settled))
     });
     let Some(settled) = look.await?? else { return Ok(()) };
@@ -95,10 +95,10 @@ async fn pass(
     }
 }
 
-fn settled_times(view: Arc<ClusterView>, is_disk_half_full: bool) -> SettledTimes {
+fn settled_times(view: Arc<ClusterView>, is_disk_crowded: bool) -> SettledTimes {
     Arc::new(move |bucket| {
         let reconciliation = view.bucket(bucket).reconciliation;
-        settled_for_shedding(view.settled_time(bucket), reconciliation, is_disk_half_full)
+        settled_for_shedding(view.settled_time(bucket), reconciliation, is_disk_crowded)
     })
 }
 

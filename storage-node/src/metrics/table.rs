@@ -83,6 +83,9 @@ metrics! {
             "Disk bytes used by the files of the commit log.";
         pub reclaimable_bytes: IntGauge = "atoll_store_reclaimable_bytes",
             "Bytes of free pages in the files. A compaction returns at least these to the disk.";
+        pub renewals_at_risk: IntGauge = "atoll_store_renewals_at_risk",
+            "1 while less than a third of the disk is free, including free pages. A session that is \
+             renewed during an outage can then expire.";
         pub compacting: IntGauge = "atoll_store_compacting", "1 while a compaction runs.";
         pub checked: Gauge = "atoll_store_check_ratio",
             "Progress of the integrity check of a suspect data file, from 0 to 1; 1 if no check \

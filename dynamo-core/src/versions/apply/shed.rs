@@ -9,7 +9,7 @@
 //!
 //! CRDTs keep their bytes. A concurrent change may extend their life, and its join needs them.
 //!
-//! Invariant: while its disk is less than half full, a replica keeps the bytes of a value as long as a
+//! Invariant: while a third of its disk is free, a replica keeps the bytes of a value as long as a
 //! stale touch may arrive and extend it. Such a touch was made without knowing the value, so none is
 //! under way once the write of the value has settled.
 
@@ -43,13 +43,19 @@ pub fn next_shed(record: &Record) -> Option<WallMs> {
     record.siblings().filter_map(|sibling| shed_time(record, sibling)).min()
 }
 
+/// True if a disk of `total` bytes has too few `free` ones to keep values that wait. The sizing guide
+/// leaves that part free.
+pub fn is_crowded(free: u64, total: u64) -> bool {
+    free < total / 3
+}
+
 /// The time from which the writes to a bucket must wait with [`shed`]; `None` if none must.
 pub fn settled_for_shedding(
     settled: WallMs,
     reconciliation: Reconciliation,
-    is_disk_half_full: bool,
+    is_disk_crowded: bool,
 ) -> Option<WallMs> {
-    (reconciliation == Reconciliation::Lww && !is_disk_half_full).then_some(settled)
+    (reconciliation == Reconciliation::Lww && !is_disk_crowded).then_some(settled)
 }
 
 /// The time after which an early removal of `record` is no longer awaited. `None` if it has no lifespan, or

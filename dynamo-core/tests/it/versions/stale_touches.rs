@@ -208,8 +208,8 @@ fn only_an_unsettled_last_write_waits_with_shedding() {
         (second(10), Lww, true, None),
         (second(10), Siblings, false, None),
     ];
-    for (settled, reconciliation, is_half_full, expected) in cases {
-        let settled = settled_for_shedding(settled, reconciliation, is_half_full);
+    for (settled, reconciliation, is_crowded, expected) in cases {
+        let settled = settled_for_shedding(settled, reconciliation, is_crowded);
         assert_eq!(awaited_time(&saved(), second(70), settled, false), expected);
         assert_eq!(awaited_time(&saved(), second(69), settled, false), None);
     }

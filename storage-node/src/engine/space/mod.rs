@@ -34,6 +34,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 use dynamo_core::time::Mono;
+use dynamo_core::versions::apply::shed::is_crowded;
 use parking_lot::Mutex;
 
 pub(crate) use self::claim::{Claim, Metered, bytes_of_job, page_bytes_of_row};
@@ -243,9 +244,16 @@ impl Space {
         Ok(Balance { free, total, reserve, claimed: self.claimed.load(Ordering::Relaxed), marks })
     }
 
-    /// True if the disk is at least half full, or if that is unknown. Blocks.
-    pub(crate) fn is_half_full(&self) -> bool {
-        self.volume.is_half_full().unwrap_or(true)
+    /// True if the disk [is crowded](is_crowded), or if that is unknown. The free pages of the store
+    /// count as free. It updates the metric, and blocks.
+    pub(crate) fn check_crowded(&self) -> bool {
+        let free_pages = u64::try_from(self.metrics.reclaimable_bytes.get()).unwrap_or(0);
+        let has_room = self
+            .volume
+            .usable()
+            .is_ok_and(|room| !is_crowded(room.free.saturating_add(free_pages), room.total));
+        self.metrics.renewals_at_risk.set((!has_room).into());
+        !has_room
     }
 
     /// The free space now.

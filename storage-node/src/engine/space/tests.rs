@@ -65,6 +65,18 @@ fn at(seconds: u64) -> Mono {
     Mono(0).plus(Duration::from_secs(seconds))
 }
 
+#[test]
+fn a_disk_is_crowded_below_a_third_of_free_space_and_free_pages() {
+    let (volume, space, metrics) = space_with(50_000 * MIB);
+    let rows = [(40_000, 0, false), (33_400, 0, false), (33_300, 0, true), (5_000, 30_000, false)];
+    for (free, free_pages, expected) in rows {
+        *volume.free.lock() = free * MIB;
+        metrics.reclaimable_bytes.set(free_pages << 20);
+        assert_eq!(space.check_crowded(), expected, "{free} and {free_pages} MiB");
+        assert_eq!(metrics.renewals_at_risk.get(), i64::from(expected));
+    }
+}
+
 /// An event that may change the level.
 enum SpaceEvent {
     Free(u64),

@@ -32,9 +32,9 @@ pub(crate) trait Volume: Debug + Send + Sync {
     /// Free and total space.
     fn room(&self) -> io::Result<Room>;
 
-    /// True if at least as much is in use as may still be written.
-    fn is_half_full(&self) -> io::Result<bool> {
-        self.room().map(|room| room.free <= room.total / 2)
+    /// The same as `df` counts it: blocks that the file system reserves are no part of the total.
+    fn usable(&self) -> io::Result<Room> {
+        self.room()
     }
 
     /// Bytes that the files of the data directory take.
@@ -103,10 +103,11 @@ impl Volume for DirVolume {
         Ok(Room { free: bytes(stat.f_bavail), total: bytes(stat.f_blocks) })
     }
 
-    /// As `df` counts: blocks that the file system reserves are neither in use nor free.
-    fn is_half_full(&self) -> io::Result<bool> {
+    fn usable(&self) -> io::Result<Room> {
         let stat = statvfs(&self.dir)?;
-        Ok(stat.f_blocks.saturating_sub(stat.f_bfree) >= stat.f_bavail)
+        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+        let used = stat.f_blocks.saturating_sub(stat.f_bfree);
+        Ok(Room { free: bytes(stat.f_bavail), total: bytes(used + stat.f_bavail) })
     }
 
     fn used(&self) -> io::Result<u64> {
