@@ -32,7 +32,7 @@ def test_a_change_and_its_responses(http: httpx.Client, document: Document, chan
     path = f"/v1/kv/things/{uuid.uuid4()}"
     changed = http.post(f"{path}?return_body&ttl_s=9999", json=change)
     assert changed.status_code == 200 and changed.headers["x-atoll-type"] in VALUES
-    for response in changed, http.get(path), http.get(f"{path}?as_change"), http.patch(f"{path}?ttl_s=0&return_body"), http.delete(path), http.get(path):
+    for response in changed, http.get(path), http.get(f"{path}?as_change"), http.patch(f"{path}?expiry=never&return_body"), http.delete(path), http.get(path):
         document.check(response)
 
 

@@ -85,6 +85,8 @@ class Cluster:
         """Every version of every object, with the hours until its expiry."""
         versions = [json.loads(line) for line in self.run("export", bucket, "-o", "-").splitlines()]
         for version in versions:
+            # A bucket without a TTL states neither.
+            version.pop("sliding", None)
             if version.get("expires_at") == "never":
                 del version["expires_at"]
             elif "expires_at" in version:

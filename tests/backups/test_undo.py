@@ -261,7 +261,7 @@ def test_a_later_touch_of_a_map_stays(binary):
         live.write("change", "carts", ["cart"], change=add("pen", 2), ttl_s=3600)
         with Incident(live) as incident:
             live.write("change", "carts", ["cart"], change=add("junk", 999))
-        live.write("touch", "carts", ["cart"], ttl_s=0)
+        live.write("touch", "carts", ["cart"], expiry="never")
         assert incident.undo("carts") == {}
         assert value(live, "carts", "cart") == {"lines": {"pen": 2}}
         assert "expires_at" not in json.loads(*live.state("carts"))

@@ -46,7 +46,7 @@ fn check_http(cluster: &Cluster) {
     assert_eq!(expiries("sessions/k"), ["", "never"]);
     assert_eq!(write("PUT", &format!("sessions/k?expiry={LATE}&sliding")), 204);
     assert_eq!(expiries("sessions/k"), [LATE, ""]);
-    assert_eq!(write("PUT", "sessions/k?expiry=never&sliding"), 400);
+    assert_eq!(write("PUT", "sessions/k?sliding"), 400);
     for (method, query, is_custom) in
         [("PUT", "", false), ("PATCH", "?ttl_s=1d", true), ("PATCH", "", false)]
     {
@@ -55,9 +55,12 @@ fn check_http(cluster: &Cluster) {
         assert!(!at.is_empty() && at != LATE, "{method} {query}: {at}");
         assert_eq!(custom, if is_custom { at } else { String::new() }, "{method} {query}");
     }
-    for (method, query) in
-        [("PUT", "expiry=soon"), ("PUT", "expiry=never&ttl_s=5"), ("PATCH", "expiry=never")]
-    {
+    for (method, query) in [
+        ("PUT", "expiry=soon"),
+        ("PUT", "expiry=never&ttl_s=5"),
+        ("PATCH", "ttl_s=0"),
+        ("PATCH", "expiry=2199-01-01T00:00:00Z"),
+    ] {
         assert_eq!(write(method, &format!("sessions/k?{query}")), 400, "{method} {query}");
     }
     let line =
@@ -78,7 +81,7 @@ fn check_changes(cluster: &Cluster) {
         let read = cluster.http.get(&cluster.object(1, "codes/n"));
         read.header("x-atoll-expires-at").to_owned()
     };
-    for ttl in ["ttl_s=1d", "ttl_s=90d", "ttl_s=0"] {
+    for ttl in ["ttl_s=1d&sliding", "ttl_s=90d&sliding", "expiry=never&sliding"] {
         assert_eq!(write("POST", ""), 204);
         assert_eq!(write("PATCH", ttl), 204);
         let before = expiry();

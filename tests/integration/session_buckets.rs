@@ -71,7 +71,7 @@ fn an_import_undoes_no_logout_or_save_and_keeps_a_missing_expiry() {
     for key in ["web/left-counter", "web/counter"] {
         assert_eq!(cluster.http.call("POST", &url(key), &[], br#"{"increment":1}"#).status, 204);
     }
-    assert_eq!(cluster.http.call("PATCH", &url("web/counter?ttl_s=0"), &[], b"").status, 204);
+    assert_eq!(cluster.http.call("PATCH", &url("web/counter?expiry=never"), &[], b"").status, 204);
     let file = cluster.data().join("web.ndjson").display().to_string();
     cluster.atoll_ok(&["export", "web", "--out", &file]);
     for key in ["web/left", "web/left-counter"] {

@@ -219,6 +219,7 @@ pub(super) mod tests {
             new_bytes: 0,
             hints: None,
             unreadable: 0,
+            expired_until_ms: None,
             unreadable_keys: Default::default(),
             partial,
             run: 0,

@@ -70,6 +70,7 @@ impl Source {
             partial: false,
             run: 0,
             follows: [].into(),
+            expired_until_ms: None,
         };
         let (own, local) = (old.buckets, old.local_buckets);
         Ok(Some(Self {

@@ -26,7 +26,8 @@ pub struct Change {
     write: WriteArgs,
     #[command(flatten)]
     context: ContextArgs,
-    /// Time until the object expires: seconds, or 5m, 12h, 7d [default: unchanged].
+    /// Time until the object expires: seconds, or 5m, 12h, 7d [default: an expiry that was asked
+    /// for stays, and any other becomes the bucket's TTL].
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pub ttl_s: Option<u64>,
     /// Convert an existing plain JSON number, array of strings or object to a CRDT.
@@ -54,16 +55,24 @@ pub struct Touch {
     pub bucket: String,
     /// Key
     pub key: Key,
-    /// Time until the object expires: seconds, or 5m, 12h, 7d; 0 for never.
-    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
-    pub ttl_s: u64,
+    /// Time until the object expires: seconds, or 5m, 12h, 7d.
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds, required_unless_present = "expiry")]
+    pub ttl_s: Option<u64>,
+    /// Remove the expiry.
+    #[arg(long, value_name = "never", value_parser = ["never"], conflicts_with = "ttl_s", hide_possible_values = true)]
+    pub expiry: Option<String>,
     #[command(flatten)]
     write: WriteArgs,
 }
 
 impl Touch {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
-        let ttl = (self.ttl_s > 0).then(|| Duration::from_secs(self.ttl_s));
+        if self.ttl_s == Some(0) {
+            let message = "--ttl-s must be at least 1; use `atoll delete` to end the object now, or \
+                           --expiry never to remove its expiry";
+            return Err(Failure::new(exit::USAGE, message));
+        }
+        let ttl = self.ttl_s.map(Duration::from_secs);
         let touch = client.bucket(&self.bucket).touch(&self.key, ttl);
         print(&self.bucket, &self.key, "touched", &self.write.apply(touch).await?, output)
     }

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use atoll_client::{BucketProps, Version};
+use atoll_client::{BucketProps, Siblings, Version};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -38,6 +38,9 @@ struct Exported<'a> {
     meta: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
+    /// True if `expires_at` comes from the bucket's TTL. Exports up to 0.10.0 do not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sliding: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     value: Option<Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -47,13 +50,38 @@ struct Exported<'a> {
     change: Option<Cow<'a, str>>,
 }
 
-/// The line of one version, with its end. `props` are those of its bucket.
+/// The expiry of an exported version.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Expiry {
+    at: Option<SystemTime>,
+    /// True if the lack of an expiry is stated, so that the TTL of no bucket gives it one.
+    is_never: bool,
+    is_sliding: Option<bool>,
+}
+
+impl Expiry {
+    /// That of the version at `index`, in a bucket with `props`.
+    pub fn of(versions: &Siblings, index: usize, props: &BucketProps) -> Self {
+        let has_ttl = props.ttl_s > 0;
+        let is_custom = versions.has_custom_expiry();
+        let is_state = |index| versions.kind(index).is_some();
+        // A read does not tell the origin for a CRDT with siblings, or at 0.10.0 without a TTL.
+        let is_mixed = versions.is_conflict() && (0..versions.len()).any(is_state);
+        let is_known = is_custom || (has_ttl && !is_mixed);
+        Self {
+            at: versions.expiry(index),
+            is_never: has_ttl || is_custom,
+            is_sliding: is_known.then_some(!is_custom),
+        }
+    }
+}
+
+/// The line of one version, with its end.
 pub fn write(
     key: &[u8],
     version: &Version,
-    expires_at: Option<SystemTime>,
+    expiry: Expiry,
     is_change: bool,
-    props: &BucketProps,
 ) -> serde_json::Result<Vec<u8>> {
     let (key, key_base64) = text_or_base64(key);
     let (value, value_base64) = text_or_base64(&version.value);
@@ -61,13 +89,14 @@ pub fn write(
     let content_type =
         version.content_type.as_deref().filter(|name| *name != NO_TYPE && !is_change);
     let meta = version.meta.iter().map(|(name, value)| (name.into(), value.into())).collect();
-    let never = (props.ttl_s > 0).then(|| ExactExpiry::NEVER.to_owned());
+    let never = expiry.is_never.then(|| ExactExpiry::NEVER.to_owned());
     let mut line = serde_json::to_vec(&Exported {
         key,
         key_base64,
         content_type: content_type.map(Cow::from),
         meta,
-        expires_at: expires_at.map(rfc3339).or(never),
+        expires_at: expiry.at.map(rfc3339).or(never),
+        sliding: expiry.is_sliding,
         value,
         value_base64,
         change,
@@ -114,6 +143,7 @@ pub fn read(bucket: &str, line: &[u8]) -> Result<Object, LineError> {
         meta: line.meta.into_iter().map(|(name, value)| (owned(name), owned(value))).collect(),
         expires_at,
         never_expires,
+        is_sliding: (expires_at.is_some() || never_expires) && line.sliding.unwrap_or(is_change),
     };
     if is_change {
         // `--replace` deletes the key first, so a refusal must come before that.
@@ -158,7 +188,6 @@ fn bytes(
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
-    use atoll_client::Reconciliation;
     use proptest::prelude::*;
 
     use super::*;
@@ -171,6 +200,7 @@ mod tests {
             content_type in prop::option::of("[a-z]{1,9}/[a-z]{1,9}"),
             meta in prop::collection::btree_map("[a-z-]{1,9}", "[ -~]{0,20}", 0..3),
             expires_ms in prop::option::of(0_u64..4_000_000_000_000),
+            is_sliding in any::<bool>(),
         ) -> Object {
             Object {
                 is_change: false,
@@ -180,6 +210,7 @@ mod tests {
                 meta,
                 expires_at: expires_ms.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
                 never_expires: expires_ms.is_none(),
+                is_sliding,
             }
         }
     }
@@ -194,8 +225,8 @@ mod tests {
                 last_modified: None,
                 etag: None,
             };
-            let props = BucketProps { reconciliation: Reconciliation::Lww, ttl_s: 60, ..BucketProps::default() };
-            let line = write(&object.key, &version, object.expires_at, false, &props).unwrap();
+            let expiry = Expiry { at: object.expires_at, is_never: true, is_sliding: Some(object.is_sliding) };
+            let line = write(&object.key, &version, expiry, false).unwrap();
             prop_assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
             prop_assert!(line.ends_with(b"}\n"), "nothing follows the object");
             prop_assert_eq!(read("b", &line), Ok(object));

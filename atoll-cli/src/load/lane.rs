@@ -85,7 +85,7 @@ impl Job {
         if object.is_change
             && let Some(left) = object.time_left(SystemTime::now())
         {
-            put = put.ttl(left);
+            put = object.with_origin(put.ttl(left));
         }
         self.with_options(put)
     }
@@ -125,7 +125,8 @@ impl Job {
     }
 
     async fn set_expiry(&self, object: &Object) -> Result<PutResult, Error> {
-        self.with_options(self.bucket.touch(&object.key, object.time_left(SystemTime::now()))).await
+        let touch = self.bucket.touch(&object.key, object.time_left(SystemTime::now()));
+        self.with_options(object.with_origin(touch)).await
     }
 
     async fn count(&self, entry: &Entry, done: &Result<PutResult, Error>) {

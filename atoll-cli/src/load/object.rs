@@ -33,6 +33,8 @@ pub struct Object {
     pub expires_at: Option<SystemTime>,
     /// True if the TTL of a bucket must not give it an expiry.
     pub never_expires: bool,
+    /// True if its expiry, or that it has none, counts as the bucket's.
+    pub is_sliding: bool,
 }
 
 impl Object {
@@ -70,7 +72,12 @@ impl Object {
         if let Some(at) = self.expires_at {
             put = put.expires_at(at);
         }
-        if self.never_expires { put.never_expires() } else { put }
+        self.with_origin(if self.never_expires { put.never_expires() } else { put })
+    }
+
+    /// Adds the origin of its expiry to a `write` that sets this expiry.
+    pub(crate) fn with_origin(&self, write: Put) -> Put {
+        if self.is_sliding { write.sliding() } else { write }
     }
 
     /// The time to live that ends with its expiry. It is rounded down, but never to zero, which
@@ -108,6 +115,7 @@ mod tests {
                 meta: BTreeMap::new(),
                 expires_at: expires_ms.map(at),
                 never_expires: false,
+                is_sliding: false,
             };
             assert_eq!(object.time_left(at(10_000)), seconds.map(Duration::from_secs));
         }

@@ -184,6 +184,7 @@ impl Source {
             meta: Default::default(),
             expires_at: None,
             never_expires: false,
+            is_sliding: false,
             is_change: false,
         })
     }

@@ -14,7 +14,7 @@ use dynamo_core::versions::messages::coordinate::{
     COORDINATE_GET_PATH, COORDINATE_PUT_PATH, ContentDto, GetMessage, GetResponse, PutMessage,
     PutResponse, SiblingView, VersionsView,
 };
-use dynamo_core::versions::record::expiry::{ExactExpiry, ExpiryRule};
+use dynamo_core::versions::record::expiry::{AskedExpiry, ExactExpiry, ExpiryRule};
 use dynamo_core::wire::frame::{FrameError, Parts, decode_frame, encode_frame};
 use dynamo_core::wire::headers;
 use http::header::HeaderValue;
@@ -28,6 +28,7 @@ use crate::kv::get::GetResult;
 use crate::kv::operation::{GetOperation, PutContent, PutOperation};
 use crate::kv::put::PutResult;
 use crate::kv::routed::unquoted;
+use crate::kv::routed::whole_seconds;
 use crate::kv::version::{About, Siblings, Version};
 use crate::limits::ATTEMPTS_MAX;
 use crate::transport::call::Route;
@@ -85,14 +86,11 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
     let view = direct.view.current().await?;
     let props = view.bucket(operation.object.bucket());
     let (content, body) = content(&operation.content);
-    let expiry = match operation.content {
-        PutContent::Value { exact_expiry, .. } => ExpiryRule::of_put(exact_expiry),
-        _ => ExpiryRule::Replace,
-    };
+    let session = hints(operation, props.ttl_s);
     let message = PutMessage {
         bucket: operation.object.bucket().as_str().to_owned(),
         key: operation.object.key().clone(),
-        put_id: expiry.put_id(operation.put_id),
+        put_id: session.put_id(operation.put_id),
         context: operation.context.as_ref().map(|context| context.token().to_owned()),
         content,
         w: operation.w,
@@ -100,11 +98,7 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
         durability: operation.durability,
         return_body: false,
         condition: operation.condition.clone(),
-        session: SessionHints {
-            unless_deleted: operation.unless_deleted,
-            expiry,
-            ..Default::default()
-        },
+        session,
     };
     let mut request = direct.sender.request(COORDINATE_PUT_PATH, &view, Kind::NamedWrite)?;
     request.trace = operation.trace.clone();
@@ -126,13 +120,23 @@ pub(super) async fn put(direct: &Direct, operation: &PutOperation) -> Result<Put
     })
 }
 
+/// What a router would tell the coordinator about `operation`, in a bucket with `bucket_ttl_s`.
+fn hints(operation: &PutOperation, bucket_ttl_s: u64) -> SessionHints {
+    let hints = SessionHints { unless_deleted: operation.unless_deleted, ..Default::default() };
+    let PutContent::Value { ttl, exact_expiry, .. } = operation.content else { return hints };
+    let asked = if operation.is_sliding {
+        AskedExpiry::Sliding
+    } else {
+        AskedExpiry::of(ttl.map(whole_seconds), exact_expiry, bucket_ttl_s)
+    };
+    SessionHints { expiry: ExpiryRule::of_put(exact_expiry), asked: Some(asked), ..hints }
+}
+
 fn content(content: &PutContent) -> (ContentDto, Option<Bytes>) {
     match content {
         PutContent::Value { bytes, content_type, meta, ttl, kept_expiry, exact_expiry } => {
-            let expires_at = ttl.map(|ttl| {
-                wall_now()
-                    .plus(Duration::from_secs(ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0)))
-            });
+            let expires_at =
+                ttl.map(|ttl| wall_now().plus(Duration::from_secs(whole_seconds(ttl))));
             let expires_at = exact_expiry.map_or(expires_at, ExactExpiry::time);
             let meta = meta.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
             let dto = ContentDto::Value {

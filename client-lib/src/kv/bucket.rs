@@ -97,10 +97,15 @@ impl Bucket {
         Put::new(self.client.clone(), self.object(key.as_ref()), content)
     }
 
-    /// Sets the time until the value expires; `None` for never. It never undoes a delete or a newer
+    /// Sets the time until the value expires; `None` for never, and never zero. It never undoes a delete or a newer
     /// write. It is refused with `not_found` if there is no value. A plain value needs a `lww` bucket.
     pub fn touch(&self, key: impl AsRef<[u8]>, ttl: impl Into<Option<Duration>>) -> Put {
-        Put::new(self.client.clone(), self.object(key.as_ref()), PutContent::Touch(ttl.into()))
+        let content = PutContent::Touch(None);
+        let touch = Put::new(self.client.clone(), self.object(key.as_ref()), content);
+        match ttl.into() {
+            Some(ttl) => touch.ttl(ttl),
+            None => touch,
+        }
     }
 
     /// Reads an object, merges its versions with `merge`, and writes the result with their

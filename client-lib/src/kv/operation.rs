@@ -105,6 +105,8 @@ pub(crate) struct PutOperation {
     pub(crate) durability: Option<Durability>,
     pub(crate) condition: Option<Condition>,
     pub(crate) unless_deleted: bool,
+    /// True if its expiry counts as the bucket's.
+    pub(crate) is_sliding: bool,
     pub(crate) timeout: Duration,
     pub(crate) trace: Trace,
 }

@@ -59,6 +59,7 @@ pub struct Put {
     /// True if the condition is the ETag of a read that found nothing.
     follows_absence: bool,
     unless_deleted: bool,
+    is_sliding: bool,
     timeout: Option<Duration>,
     /// The first option that cannot be honoured. Such a put is never sent.
     invalid: Option<Error>,
@@ -103,6 +104,7 @@ impl Put {
             condition: None,
             follows_absence: false,
             unless_deleted: false,
+            is_sliding: false,
             timeout: None,
             invalid: None,
         }
@@ -159,6 +161,9 @@ impl Put {
 
     /// Time until the value expires, in whole seconds (rounded up). No effect on deletes.
     pub fn ttl(mut self, after: Duration) -> Self {
+        if after.is_zero() && matches!(self.content, PutContent::Touch(_)) {
+            return self.refuse("ttl", "a touch needs more than 0 seconds, or None for no expiry");
+        }
         if let PutContent::Value { ttl, .. }
         | PutContent::Change { ttl, .. }
         | PutContent::Touch(ttl) = &mut self.content
@@ -192,6 +197,13 @@ impl Put {
     /// precedence. No effect on deletes.
     pub fn never_expires(self) -> Self {
         self.exact_expiry(ExactExpiry::Never)
+    }
+
+    /// Makes the given expiry or time to live count as the bucket's, so that later updates and changes
+    /// renew it. Use it to copy or edit a session without extending it.
+    pub fn sliding(mut self) -> Self {
+        self.is_sliding = true;
+        self
     }
 
     fn exact_expiry(mut self, expiry: ExactExpiry) -> Self {
@@ -231,8 +243,8 @@ impl Put {
     }
 
     /// Puts only if the set of versions has this entity tag. The coordinator checks it against the
-    /// versions that its read quorum knows. This makes races less likely, but does not order
-    /// concurrent writers. An empty tag stands for a read that found nothing, as in
+    /// versions that its read quorum knows. Of several writes with the same tag, at most one
+    /// succeeds. An empty tag stands for a read that found nothing, as in
     /// [`Put::if_unchanged`].
     ///
     /// A write has one condition. Two different ones fail with [`Error::Parameter`].
@@ -332,6 +344,7 @@ impl Put {
             durability: self.durability,
             condition: self.condition,
             unless_deleted: self.unless_deleted,
+            is_sliding: self.is_sliding,
             timeout: self.client.timeout_or(self.timeout)?,
             trace: Trace::default(),
         })

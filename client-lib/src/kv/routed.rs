@@ -51,6 +51,7 @@ pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
     query.add("w", operation.w);
     query.add("pw", operation.pw);
     query.add("durability", operation.durability);
+    query.add("sliding", operation.is_sliding.then_some(true));
     let method = match &operation.content {
         PutContent::Value { ttl, exact_expiry, .. } => {
             query.add("ttl_s", ttl.map(whole_seconds));
@@ -64,7 +65,8 @@ pub(crate) fn put_request(operation: &PutOperation) -> Result<Request, Error> {
             Method::POST
         }
         PutContent::Touch(ttl) => {
-            query.add("ttl_s", Some(touch_seconds(*ttl)));
+            query.add("ttl_s", ttl.map(whole_seconds));
+            query.add("expiry", ttl.is_none().then_some(ExactExpiry::NEVER));
             Method::PATCH
         }
     };
@@ -268,11 +270,6 @@ fn kind(name: &str) -> Option<crate::Kind> {
     serde_json::from_value(name.into()).ok()
 }
 
-/// The `ttl_s` of a touch. 0 means never, so no time is rounded to it.
-pub(crate) fn touch_seconds(ttl: Option<Duration>) -> u64 {
-    ttl.map_or(0, |ttl| whole_seconds(ttl).max(1))
-}
-
 /// A success that comes from something else than a router, such as the login page of a proxy.
 fn no_context(outcome: Outcome) -> Error {
     let reason = "the response has no context; is the endpoint an Atoll router?".to_owned();
@@ -300,7 +297,7 @@ pub(crate) fn expiry_text(expiry: ExactExpiry) -> String {
     expiry.time().and_then(rfc3339).unwrap_or_else(|| ExactExpiry::NEVER.to_owned())
 }
 
-fn custom_expiry(answer: &Answer) -> Option<ExactExpiry> {
+pub(crate) fn custom_expiry(answer: &Answer) -> Option<ExactExpiry> {
     match answer.text(headers::CUSTOM_EXPIRY)? {
         ExactExpiry::NEVER => Some(ExactExpiry::Never),
         time => wall_ms(time).map(ExactExpiry::At),

@@ -46,7 +46,7 @@ pub struct Siblings {
     /// More about each version, if they were read. It is not in [`Version`], because programs
     /// build and match that with all its fields.
     about: Vec<About>,
-    /// Their expiry, if the bucket has a time to live and the expiry is not from it.
+    /// Their expiry, if a client has asked for it.
     pub(crate) custom_expiry: Option<ExactExpiry>,
     /// True if they are from a last-write-wins bucket.
     pub(crate) is_lww: bool,
@@ -83,6 +83,13 @@ impl Siblings {
     pub fn expiry(&self, index: usize) -> Option<SystemTime> {
         let at = self.about.get(index)?.expires_at?;
         SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(at.0))
+    }
+
+    /// True if a client has asked for their expiry, or that they have none. The bucket's time to live
+    /// then does not renew them. Only a get tells, also in a batch.
+    #[must_use]
+    pub fn has_custom_expiry(&self) -> bool {
+        self.custom_expiry.is_some()
     }
 
     /// The type of the version at `index`, if it merges by itself. `None` for a plain value.

@@ -357,7 +357,7 @@ async fn update_sends_the_expiry_of_the_versions_it_read() {
     let ContentDto::Value { expires_at, kept_expires_at, .. } = put.content else {
         panic!("{put:?}")
     };
-    assert_eq!((expires_at, kept_expires_at), (None, in_2096));
+    assert_eq!((expires_at, kept_expires_at), (in_2096, None), "it cannot be from the bucket");
 }
 
 #[tokio::test]

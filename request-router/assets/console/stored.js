@@ -105,7 +105,7 @@ export class Writer {
       const now = await this.#reread(Object.keys(edited));
       const { contentType, meta } = { ...now.versions[index], ...edited };
       const headers = { ...basedOn(now), ...(contentType && { 'Content-Type': contentType }), ...Object.fromEntries(meta.map(([name, value]) => [META + name, value])) };
-      const kept = now.count > 0 ? { expiry: expiryOf(now) ?? 'never', ...(expiryOf(now) && !now.hasCustomExpiry && { sliding: true }) } : {};
+      const kept = now.count > 0 ? { expiry: expiryOf(now) ?? 'never', ...(!now.hasCustomExpiry && { sliding: true }) } : {};
       const query = ttl === 'keep' ? kept : ttl === 'never' ? { expiry: ttl } : { ttl_s: ttl };
       return [{ method: 'PUT', query, headers, body: bytes }];
     });
@@ -116,7 +116,7 @@ export class Writer {
     if (change === null && ttl === 'keep') throw new RangeError('the value was not edited');
     return this.#write([change, ttl], async () => {
       const now = await this.#reread([]);
-      const touch = { method: 'PATCH', query: { ttl_s: ttl === 'never' ? 0 : ttl } };
+      const touch = { method: 'PATCH', query: ttl === 'never' ? { expiry: ttl } : { ttl_s: ttl } };
       if (change === null) return [{ ...touch, headers: { 'If-Match': now.etag } }];
       const post = { method: 'POST', headers: basedOn(now), body: change };
       if (ttl === 'never') return [post, touch];

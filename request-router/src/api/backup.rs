@@ -23,6 +23,7 @@ use dynamo_core::repair::messages::tree::{
 };
 use dynamo_core::repair::survey::changes::{agreed_sum, join_keys};
 use dynamo_core::repair::survey::sources::Sources;
+use dynamo_core::versions::apply::shed::shed_horizon;
 use dynamo_core::versions::messages::replica::{ReplicaOp, ReplicaResult, encode_request};
 use http::Method;
 use serde_json::{Value, json};
@@ -223,16 +224,19 @@ pub(super) async fn fetch(
 /// How far tombstones have been removed
 ///
 /// `removed_until_ms` is the latest deletion or expiry time among the removed records. Merging an
-/// earlier backup can bring them back. `complete` is false if a storage node could not tell.
+/// earlier backup can bring them back. `complete` is false if a storage node could not tell. A backup
+/// omits the bytes of the values that have expired by `expired_until_ms`.
 #[utoipa::path(get, operation_id = "backup_horizon", path = "/v1/admin/backup/horizon", tag = "admin",
-    responses((status = 200, description = "`removed_until_ms` and `complete`", body = Object)))]
+    responses((status = 200, description = "`removed_until_ms`, `complete` and `expired_until_ms`", body = Object)))]
 pub async fn horizon(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
     let result = async {
         call.no_parameters()?;
         let question = HostRequest::storage(Method::GET, REAP_HORIZON_PATH);
         let nodes = reports::<HorizonResponse>(app.ask_all(&app.ring()?, question).await);
+        let clocks: Vec<_> = nodes.iter().filter_map(|node| node.report?.clock).collect();
         Ok::<_, Problem>(fresh_json(Horizon {
+            expired_until: shed_horizon(app.clock.wall(), &clocks, nodes.len()),
             removed_until: nodes.iter().filter_map(|node| node.report?.horizon).max(),
             complete: nodes.iter().all(|node| node.report.is_some_and(|it| !it.is_damaged)),
         }))

@@ -177,6 +177,10 @@ async fn put_back(call: &Call<'_>, body: Body) -> Result<MergedDocument, Problem
     })?;
     let (count, mut records) = (page.records.len() as u64, Vec::new());
     let mut checked = stream::iter(page.records)
+        .map(|(object, record)| {
+            let record = record.for_version(ring.view.version_of(object.bucket()));
+            (object, record)
+        })
         .map(|entry| unless_outdated(call.app, entry))
         .buffered(RESTORE_READS_MAX);
     while let Some(entry) = checked.next().await {

@@ -37,8 +37,10 @@ pub(crate) struct BatchLine {
     ttl_s: Option<u64>,
     /// For a put: the expiry to keep unless the line or the bucket has a `ttl_s`, in RFC 3339.
     expires_at: Option<String>,
-    /// For a put: the exact expiry in RFC 3339, or `never`, in the place of `ttl_s`.
+    /// For a put: the exact expiry in RFC 3339, or `never`, in the place of `ttl_s`. A touch takes only `never`.
     expiry: Option<String>,
+    /// The given `ttl_s` or `expiry` counts as the bucket's, so later writes renew it.
+    sliding: Option<bool>,
     /// For a change: the body of its POST.
     #[schema(nullable = false)]
     change: Option<Change>,

@@ -83,7 +83,7 @@ const EVIDENCE: Headers = &[
     (DELETED, "`true` if the key had a value that was deleted or has expired."),
     (
         CUSTOM_EXPIRY,
-        "In a read: the expiry, or `never`, if the bucket has a TTL and the expiry is not from it. To keep it, put with this as `expiry`.",
+        "In a read: the expiry, or `never`, if a client has asked for it. To keep it, put with this as `expiry`.",
     ),
     (
         RECONCILIATION,

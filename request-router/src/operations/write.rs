@@ -11,7 +11,6 @@ use dynamo_core::time::{Mono, WallMs};
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::messages::coordinate::{Condition, ContentDto, EditMessage, PutMessage};
 use dynamo_core::versions::messages::operations::OperationMessage;
-use dynamo_core::versions::record::expiry::sliding_put_id;
 use service_kit::http::error::Problem;
 use service_kit::ring_watch::doubted_clock;
 use service_kit::rng::OsEntropy;
@@ -38,8 +37,6 @@ pub struct Write {
     pub return_body: bool,
     /// See [`EditMessage::entries`].
     pub entries: Option<BTreeSet<String>>,
-    /// True if its exact expiry counts as the bucket's.
-    pub is_sliding: bool,
     /// The id, if the client has chosen one. Then this may be its retry.
     pub name: Option<PutId>,
     pub context: Option<String>,
@@ -71,7 +68,7 @@ impl Action {
         if matches!(self, Self::Delete) { OperationKind::Delete } else { OperationKind::Put }
     }
 
-    fn expires_at(&self) -> Option<WallMs> {
+    pub(crate) fn expires_at(&self) -> Option<WallMs> {
         match self {
             Self::Put(Value { expires_at, .. })
             | Self::Change { expires_at, .. }
@@ -104,7 +101,6 @@ impl Write {
             durability: None,
             return_body: false,
             entries: None,
-            is_sliding: false,
             name: None,
             context: None,
             condition: None,
@@ -117,11 +113,7 @@ impl Write {
         PutMessage {
             bucket: self.object.bucket().as_str().to_owned(),
             key: self.object.key().clone(),
-            put_id: if self.is_sliding {
-                sliding_put_id(id)
-            } else {
-                self.session.expiry.put_id(id)
-            },
+            put_id: self.session.put_id(id),
             context: self.context.clone(),
             content,
             w: self.w,

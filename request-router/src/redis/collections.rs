@@ -13,7 +13,6 @@ use dynamo_core::limits::CRDT_NAME_BYTES_MAX;
 use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::crdt::change::{Change, Kind};
-use dynamo_core::versions::record::expiry::expiry_of_put;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use service_kit::http::error::{ErrorCode, Outcome, Problem};
@@ -298,7 +297,6 @@ impl Run<'_> {
             Addition::FieldIncrement(..) => found.is_some(),
             Addition::Fields { .. } | Addition::Members(_) => is_plain,
         };
-        let expires_at = expires_at.or_else(|| self.longer_expiry(found.as_ref()?));
         let change = Action::Change { json: self.encoded(&change)?, expires_at, convert };
         if let Some(emptied) = emptied {
             // Its type and its expiry must not pass to the new value.
@@ -364,22 +362,11 @@ impl Run<'_> {
             all if all == present.len() => Action::Delete,
             _ => {
                 let json = self.encoded(&json!({word: gone}))?;
-                Action::Change { json, expires_at: self.longer_expiry(&found), convert: false }
+                Action::Change { json, expires_at: None, convert: false }
             }
         };
         self.write_unless_deleted(key, action, found.context, false).await?;
         Ok(Reply::count(gone.len()))
-    }
-
-    /// The expiry of `found`, if a change would otherwise shorten it to the TTL of the bucket. It is
-    /// needed only below the cluster version that allows expiry rules.
-    fn longer_expiry(&self, found: &Found) -> Option<WallMs> {
-        if !self.expiry_rule.is_replace() {
-            return None;
-        }
-        let ttl_s = self.app().ring().ok()?.view.bucket(&self.job.database.bucket).ttl_s;
-        let of_bucket = expiry_of_put(None, ttl_s, None, self.app().clock.wall())?;
-        found.view.expires_at.filter(|at| *at > of_bucket)
     }
 
     fn encoded(&self, change: &Value) -> Result<Bytes, Failure> {

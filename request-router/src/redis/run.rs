@@ -11,7 +11,7 @@ use dynamo_core::time::WallMs;
 use dynamo_core::versions::apply::delete_wins::SessionHints;
 use dynamo_core::versions::crdt::change::Kind;
 use dynamo_core::versions::messages::coordinate::SiblingView;
-use dynamo_core::versions::record::expiry::ExpiryRule;
+use dynamo_core::versions::record::expiry::{AskedExpiry, ExpiryRule};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::HeaderValue;
 use service_kit::auth::api_keys::{ApiKeys, Principal};
@@ -251,7 +251,9 @@ impl<'a> Run<'a> {
         }
         let overlap_ms = alive_at.and(has_regions.then(|| overlap.try_into().unwrap_or(u16::MAX)));
         let expiry = self.expiry_rule;
-        write.session = SessionHints { alive_at, overlap_ms, is_partial, expiry, ..write.session };
+        let asked = (!is_delete).then(|| AskedExpiry::of_redis(expiry, action.expires_at()));
+        write.session =
+            SessionHints { alive_at, overlap_ms, is_partial, expiry, asked, ..write.session };
         let written = self.app().write(&write, action, origin).await.map_err(|e| self.problem(e));
         match &written {
             Ok(_) if is_delete => reads.note(key, connection, now, false),

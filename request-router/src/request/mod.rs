@@ -12,6 +12,7 @@
 pub mod accept;
 pub mod conditions;
 pub mod digest;
+pub mod expiry;
 pub mod headers;
 pub mod list;
 pub mod params;

@@ -5,18 +5,18 @@
 use std::time::Duration;
 
 use axum::extract::Request;
+use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::limits::{TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX};
 use dynamo_core::params::{BucketProps, Durability, Quorum, WriteQuorum};
-use dynamo_core::time::{Mono, WallMs};
+use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::ReadOptions;
-use dynamo_core::versions::record::expiry::ExactExpiry;
 use http::HeaderMap;
 use http::Method;
 use service_kit::http::error::Problem;
 
-use super::headers::parse_expires_at;
+use super::expiry::{GivenExpiry, WriteExpiry};
 use super::query::Query;
 use super::{bad_parameter, headers};
 use crate::limits::ETAG_BYTES_MAX;
@@ -39,11 +39,20 @@ pub const GET_PARAMETERS: [&str; 10] = [
 pub const PUT_PARAMETERS: [&str; 9] =
     ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "expiry", "sliding"];
 
-pub const TOUCH_PARAMETERS: [&str; 7] =
-    ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s"];
+pub const TOUCH_PARAMETERS: [&str; 9] = PUT_PARAMETERS;
 
-pub const CHANGE_PARAMETERS: [&str; 9] =
-    ["w", "pw", "dw", "durability", "timeout_ms", "return_body", "ttl_s", "convert", "keep_expiry"];
+pub const CHANGE_PARAMETERS: [&str; 10] = [
+    "w",
+    "pw",
+    "dw",
+    "durability",
+    "timeout_ms",
+    "return_body",
+    "ttl_s",
+    "sliding",
+    "convert",
+    "keep_expiry",
+];
 
 /// Parameters of a put with a server-chosen key.
 pub const POST_PARAMETERS: [&str; 7] =
@@ -128,12 +137,7 @@ pub struct PutParams {
     pub timeout: Duration,
     /// True if the response carries the resulting versions.
     pub return_body: bool,
-    /// Time to live in seconds; 0 for no expiry. Default: the value of the bucket.
-    pub ttl_s: u64,
-    /// The expiry of a put, in the place of any time to live.
-    pub expiry: Option<ExactExpiry>,
-    /// True if `expiry` counts as the bucket's.
-    pub is_sliding: bool,
+    pub expiry: WriteExpiry,
     /// True if a change leaves the expiry alone, whatever the TTL of the bucket.
     pub keep_expiry: bool,
     /// True if a change takes over a plain value.
@@ -152,11 +156,18 @@ impl PutParams {
         known: &[&'static str],
     ) -> Result<Self, Problem> {
         let query = Query::parse(raw, known)?;
-        let ttl_s = ttl_s(&query, 1)?.unwrap_or(props.ttl_s);
-        Self::of(&query, headers, props, ttl_s)
+        let mut expiry = given_expiry(&query, 1)?.for_value(props)?;
+        let keep_expiry = query.switch("keep_expiry")?.unwrap_or(false);
+        if keep_expiry && query.bytes("ttl_s").is_some() {
+            return Err(bad_parameter("keep_expiry", "cannot be combined with ttl_s"));
+        }
+        if keep_expiry {
+            expiry.ttl_s = 0;
+        }
+        Ok(Self { keep_expiry, ..Self::of(&query, headers, props, expiry)? })
     }
 
-    /// Reads the parameters of a touch. It needs `ttl_s`, unless the bucket has one, and takes 0.
+    /// Reads the parameters of a touch, in a cluster at this `version`.
     ///
     /// # Errors
     /// 400 that names the parameter.
@@ -164,95 +175,46 @@ impl PutParams {
         raw: Option<&str>,
         headers: &HeaderMap,
         props: &BucketProps,
+        version: ClusterVersion,
     ) -> Result<Self, Problem> {
         let query = Query::parse(raw, &TOUCH_PARAMETERS)?;
-        let ttl_s = touch_ttl_s(ttl_s(&query, 0)?, props)?;
-        Self::of(&query, headers, props, ttl_s)
+        Self::of(&query, headers, props, given_expiry(&query, 0)?.for_touch(props, version)?)
     }
 
     fn of(
         query: &Query<'_>,
         headers: &HeaderMap,
         props: &BucketProps,
-        ttl_s: u64,
+        expiry: WriteExpiry,
     ) -> Result<Self, Problem> {
-        let has_ttl = query.bytes("ttl_s").is_some();
-        let keep_expiry = query.switch("keep_expiry")?.unwrap_or(false);
-        if keep_expiry && has_ttl {
-            return Err(bad_parameter("keep_expiry", "cannot be combined with ttl_s"));
-        }
-        let expiry = exact_expiry(query.text("expiry")?, has_ttl)?;
-        let is_sliding = query.switch("sliding")?.unwrap_or(false);
-        if is_sliding && expiry.and_then(ExactExpiry::time).is_none() {
-            return Err(bad_parameter("sliding", "needs a time in expiry"));
-        }
         Ok(Self {
             w: write_quorum(query, props.n)?,
             pw: quorum(query, "pw", props.n)?,
             durability: durability(query)?,
             timeout: timeout(query, headers)?,
             return_body: query.switch("return_body")?.unwrap_or(false),
-            ttl_s: if keep_expiry { 0 } else { ttl_s },
             expiry,
-            is_sliding,
-            keep_expiry,
+            keep_expiry: false,
             convert: query.switch("convert")?.unwrap_or(false),
         })
     }
 
     /// The write of `object` with these parameters, for a request that arrived at `started`.
     pub fn write(&self, object: ObjectKey, started: Mono) -> Write {
-        let Self { w, pw, durability, return_body, is_sliding, .. } = *self;
-        Write {
-            w,
-            pw,
-            durability,
-            return_body,
-            is_sliding,
-            ..Write::new(object, started.plus(self.timeout))
-        }
-    }
-
-    /// The exact expiry, or else the one that the time to live gives.
-    pub fn expires_at(&self, now: WallMs) -> Option<WallMs> {
-        self.expiry.map_or_else(|| expiry(self.ttl_s, now), ExactExpiry::time)
+        let Self { w, pw, durability, return_body, .. } = *self;
+        let session = self.expiry.hints();
+        let write = Write::new(object, started.plus(self.timeout));
+        Write { w, pw, durability, return_body, session, ..write }
     }
 }
 
-/// The parameter `expiry` of a put, which may also have a `ttl_s`.
-///
-/// Fails with 400 if it has both.
-pub(crate) fn exact_expiry(
-    text: Option<&str>,
-    has_ttl: bool,
-) -> Result<Option<ExactExpiry>, Problem> {
-    let Some(text) = text else { return Ok(None) };
-    if has_ttl {
-        return Err(bad_parameter("expiry", "cannot be combined with ttl_s"));
-    }
-    if text == ExactExpiry::NEVER {
-        return Ok(Some(ExactExpiry::Never));
-    }
-    let time = parse_expires_at(text).map_err(|_| {
-        bad_parameter(
-            "expiry",
-            "expected never, or a time such as 2030-08-01T12:00:00Z; in a query, write + as %2B",
-        )
-    })?;
-    Ok(Some(ExactExpiry::At(time)))
-}
-
-/// The expiry for a time to live; `None` for 0.
-pub(crate) fn expiry(ttl_s: u64, now: WallMs) -> Option<WallMs> {
-    (ttl_s > 0).then(|| now.plus(Duration::from_secs(ttl_s)))
-}
-
-/// The time to live that a touch sets: the one `given`, or else that of the bucket.
-///
-/// Fails with 400 if there is neither.
-pub fn touch_ttl_s(given: Option<u64>, props: &BucketProps) -> Result<u64, Problem> {
-    given.or((props.ttl_s > 0).then_some(props.ttl_s)).ok_or_else(|| {
-        bad_parameter("ttl_s", "a touch needs the seconds until the value expires, or 0 for never")
+/// The parameters about the expiry. `ttl_s` must be at least `least`.
+fn given_expiry<'q>(query: &'q Query<'_>, least: u64) -> Result<GivenExpiry<'q>, Problem> {
+    let seconds = query.text("ttl_s")?.map(|text| super::ttl::of_write(text, least));
+    Ok(GivenExpiry {
+        ttl_s: seconds.transpose().map_err(|expected| bad_parameter("ttl_s", expected))?,
+        exact: query.text("expiry")?,
+        is_sliding: query.switch("sliding")?.unwrap_or(false),
     })
 }
 
@@ -313,11 +275,6 @@ fn sibling(query: &Query<'_>) -> Result<Option<String>, Problem> {
         return Ok(Some(tag.to_owned()));
     }
     Err(bad_parameter("sibling", "expected the entity tag of a sibling"))
-}
-
-fn ttl_s(query: &Query<'_>, least: u64) -> Result<Option<u64>, Problem> {
-    let seconds = query.text("ttl_s")?.map(|text| super::ttl::seconds(text, least));
-    seconds.transpose().map_err(|expected| bad_parameter("ttl_s", expected))
 }
 
 /// True if [`GetParams::read`] takes `request` for a watch.
@@ -391,7 +348,7 @@ mod tests {
         assert_eq!(all.options.notfound_ok, Some(true));
         let put = put("durability=buffered&return_body=true&ttl_s=1m").unwrap();
         assert_eq!(put.durability, Some(Durability::Buffered));
-        assert_eq!((put.return_body, put.ttl_s), (true, 60));
+        assert_eq!((put.return_body, put.expiry.ttl_s), (true, 60));
         assert_eq!(put.timeout, Duration::from_millis(TIMEOUT_MS_DEFAULT));
     }
 

@@ -15,6 +15,13 @@ pub fn seconds(text: &str, least: u64) -> Result<u64, String> {
     })
 }
 
+/// The same for the write of an object. A touch passes 0 as `least`, and refuses that itself.
+pub fn of_write(text: &str, least: u64) -> Result<u64, String> {
+    seconds(text, least).or_else(|_| seconds(text, 1)).map_err(|expected| {
+        format!("{expected}; a put or touch without an expiry has expiry=never")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -57,6 +57,8 @@ known_issues! {
     RemovedHostAcknowledgesWrites = "removed-host-acknowledges-writes",
     /// A CRDT drops an expired life with its removals, although another host has kept renewing it.
     RenewalUndoesRemoval = "renewal-undoes-removal",
+    /// A change renews the bucket's TTL of a CRDT, at a host that has missed a requested expiry.
+    RenewalReplacesUnseenExpiry = "renewal-replaces-unseen-expiry",
     /// A proxy's retry is rejected as `not_applied`, although its first attempt was applied.
     ProxyHidesEarlierAttempt = "proxy-hides-earlier-attempt",
 }

@@ -11,6 +11,7 @@ use atoll_client::{Client, Cluster};
 use clap::{Args, Subcommand};
 use dynamo_core::membership::cluster_view::ClusterView;
 use dynamo_core::operators::messages::backup::BackupReport;
+use dynamo_core::time::WallMs;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use service_kit::time::Clock;
@@ -101,6 +102,11 @@ enum Command {
     },
 }
 
+/// The time up to which the last of these backups lacks expired values. Their own times may be wrong.
+fn expired_before(backups: &[Summary]) -> Option<WallMs> {
+    backups.iter().map(|backup| (backup.run, backup.expired_until_ms)).max()?.1
+}
+
 impl Backup {
     pub(crate) async fn run(self, client: &Client, output: Output) -> Done {
         match (&self.command, &self.out) {
@@ -131,6 +137,7 @@ impl Backup {
             true => shards_of(repository, own.iter().rfind(|backup| !backup.partial)).await,
             false => last,
         };
+        let expired_until = cluster.horizon().await.unwrap_or_default().expired_until;
         let began = SystemTime::now();
         let job = Job {
             options: self,
@@ -143,6 +150,9 @@ impl Backup {
             in_use,
             last_complete,
             replicas_min,
+            expired_until,
+            // The clocks were ahead, so the earlier layers lack values that are alive.
+            is_full: self.full || expired_until.is_some_and(|now| Some(now) < expired_before(&own)),
             counts,
             output,
         };
@@ -218,6 +228,7 @@ impl Backup {
             // It has renewed nothing.
             run: job.run - u64::from(partial),
             follows: follows.map(|backup| backup.id.clone()).collect(),
+            expired_until_ms: job.expired_until.or(expired_before(earlier)),
         };
         Ok(Snapshot { summary, buckets, shards: layers })
     }

@@ -18,6 +18,8 @@ use dynamo_core::limits::{REPLICA_BATCH_MAX, TREE_LEAF_BITS, TREE_LEAVES_MAX};
 use dynamo_core::operators::messages::backup::{LeafKeysRequest, LeafSums, SumsRequest};
 use dynamo_core::repair::merkle::{Leaf, scan_order};
 use dynamo_core::repair::messages::partition::Page;
+use dynamo_core::time::WallMs;
+use dynamo_core::versions::apply::shed::{next_shed, shed};
 use dynamo_core::versions::record::Record;
 use dynamo_core::versions::record::digest::RecordDigest;
 use uuid::Uuid;
@@ -70,6 +72,10 @@ pub(super) struct Job<'a> {
     pub(super) last_complete: Vec<Vec<Layer>>,
     /// The least number of replicas that a bucket has.
     pub(super) replicas_min: u8,
+    /// The values that have expired by this time of the cluster are saved without their bytes.
+    pub(super) expired_until: Option<WallMs>,
+    /// True if it builds on no earlier layer.
+    pub(super) is_full: bool,
     pub(super) counts: Counts,
     pub(super) output: Output,
 }
@@ -127,8 +133,7 @@ impl Job<'_> {
         let (built, earlier) = match made {
             Some(made) => (self.repository.check(&made).await.map(|()| made.clone()), made),
             None => {
-                let earlier =
-                    if self.options.full { Vec::new() } else { self.earlier(&head).await? };
+                let earlier = if self.is_full { Vec::new() } else { self.earlier(&head).await? };
                 (self.build_on(&earlier, shard, range, self.renews(shard)).await, earlier)
             }
         };
@@ -141,7 +146,7 @@ impl Job<'_> {
         };
         let new = layers.iter().filter(|layer| earlier.iter().all(|old| old.id != layer.id));
         let new_bytes: u64 = new.map(|layer| layer.bytes).sum();
-        if new_bytes > 0 || layers.len() != earlier.len() || self.options.full {
+        if new_bytes > 0 || layers.len() != earlier.len() || self.is_full {
             let bytes = self.repository.save(&head, &layers).await?;
             self.counts.new_bytes.update(|sum| sum + new_bytes);
             self.counts.other_bytes.update(|sum| sum + bytes);
@@ -298,6 +303,13 @@ impl Job<'_> {
         .await
     }
 
+    fn without_expired(&self, record: Record) -> Record {
+        match self.expired_until {
+            Some(until) if next_shed(&record).is_some_and(|at| at <= until) => shed(&record, until),
+            _ => record,
+        }
+    }
+
     fn count(&self, read: usize, unreadable: u64) {
         self.counts.read.update(|sum| sum + read as u64);
         self.counts.unreadable.update(|sum| sum + unreadable);
@@ -386,7 +398,7 @@ impl<'a> Diff<'a> {
                     self.writer.add(gone, Some(old), None).await?;
                 }
                 let old = self.known_digest(&object);
-                self.writer.add(object, old, Some(&record)).await?;
+                self.writer.add(object, old, Some(&self.job.without_expired(record))).await?;
             }
             let Some(next) = page.next else { return Ok(()) };
             after = Some(next);
@@ -476,6 +488,7 @@ impl<'a> Diff<'a> {
             let wanted: Vec<_> = self.wanted.drain(..records.len()).collect();
             for ((object, old), fetched) in wanted.into_iter().zip(records) {
                 let record = self.record_to_save(&object, fetched).await?;
+                let record = record.map(|record| self.job.without_expired(record));
                 self.writer.add(object, old, record.as_ref()).await?;
             }
         }

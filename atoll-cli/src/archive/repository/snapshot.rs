@@ -9,6 +9,7 @@ use dynamo_core::cluster_version::ClusterVersion;
 use dynamo_core::id::ClusterId;
 use dynamo_core::membership::messages::ring::RingSnapshot;
 use dynamo_core::params::BucketProps;
+use dynamo_core::time::WallMs;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +71,9 @@ pub(crate) struct Summary {
     /// Earlier backups of its cluster that have later times: a clock was wrong.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) follows: BTreeSet<String>,
+    /// The time of the cluster up to which it may lack the bytes of expired values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expired_until_ms: Option<WallMs>,
 }
 
 /// True if the later of two backups with these sizes was probably made after a data loss.

@@ -173,8 +173,8 @@ impl Writer<'_> {
             versions.sort_by_key(|(index, _)| object.versions.kind(*index).is_none());
             for (index, version) in versions {
                 let is_change = object.versions.kind(index).is_some();
-                let expiry = object.versions.expiry(index);
-                let line = exported::write(key, version, expiry, is_change, &self.props)?;
+                let expiry = exported::Expiry::of(&object.versions, index, &self.props);
+                let line = exported::write(key, version, expiry, is_change)?;
                 if !self.flow.write(&line)? {
                     return Ok(false);
                 }

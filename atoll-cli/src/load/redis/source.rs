@@ -234,6 +234,7 @@ impl Reader {
                 meta: BTreeMap::new(),
                 expires_at: left.map(|ms| now + Duration::from_millis(ms)),
                 never_expires: false,
+                is_sliding: false,
             });
             self.read.push_back((key, object));
         }

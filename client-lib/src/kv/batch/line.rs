@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dynamo_core::key::ObjectKey;
 use dynamo_core::versions::messages::coordinate::ReadOptions;
+use dynamo_core::versions::record::expiry::ExactExpiry;
 use dynamo_core::wire::headers;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
@@ -19,7 +20,7 @@ use crate::kv::evidence::Evidence;
 use crate::kv::get::GetResult;
 use crate::kv::operation::PutContent;
 use crate::kv::routed::{
-    expiry_text, get_result, one_version, put_result, touch_seconds, whole_seconds,
+    custom_expiry, expiry_text, get_result, one_version, put_result, whole_seconds,
 };
 use crate::kv::version::Siblings;
 use crate::transport::exchange::Answer;
@@ -41,6 +42,8 @@ struct Line<'a> {
     ttl_s: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expiry: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    sliding: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,6 +74,7 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
         meta: None,
         ttl_s: None,
         expiry: None,
+        sliding: false,
         value: None,
         value_base64: None,
         change: None,
@@ -87,6 +91,7 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
                 return None;
             }
             line.op = "delete";
+            line.sliding = put.is_sliding;
             line.idempotency_key = Some(put.put_id.to_string());
             line.context = put.context.as_ref().map(crate::Context::token);
             if let PutContent::Value { bytes, content_type, meta, ttl, exact_expiry, .. } =
@@ -108,7 +113,8 @@ pub(super) fn write(operation: &Operation) -> Option<Vec<u8>> {
                     Some(serde_json::from_slice(json).ok().filter(|_| !json.contains(&b'\n'))?);
             } else if let PutContent::Touch(ttl) = put.content {
                 line.op = "touch";
-                line.ttl_s = Some(touch_seconds(ttl));
+                line.ttl_s = ttl.map(whole_seconds);
+                line.expiry = ttl.is_none().then(|| ExactExpiry::NEVER.to_owned());
             }
         }
     }
@@ -123,6 +129,8 @@ struct Head {
     status: u16,
     #[serde(default)]
     context: Option<String>,
+    #[serde(default)]
+    custom_expiry: Option<String>,
     #[serde(default)]
     deleted: bool,
     /// Absent for a single version.
@@ -157,12 +165,15 @@ fn state_of(answer: &Answer) -> Result<GetResult, Error> {
         return get_result(answer);
     }
     let (version, about) = one_version(&answer.body)?;
+    let etag = version.etag.clone();
+    let mut versions = Siblings::read([(version, about)]);
+    versions.custom_expiry = custom_expiry(answer);
     Ok(GetResult {
         context: answer.text(headers::CONTEXT).map(crate::Context::from_token),
         deleted: false,
-        etag: version.etag.clone(),
+        etag,
         evidence: Evidence::default(),
-        versions: Siblings::read([(version, about)]),
+        versions,
     })
 }
 
@@ -177,6 +188,7 @@ fn answer(line: Bytes) -> Result<Answer, Error> {
     let mut headers = HeaderMap::new();
     for (name, value) in [
         (HeaderName::from_static(headers::CONTEXT), head.context),
+        (HeaderName::from_static(headers::CUSTOM_EXPIRY), head.custom_expiry),
         (HeaderName::from_static(headers::DELETED), deleted),
         (
             HeaderName::from_static(headers::SIBLINGS),

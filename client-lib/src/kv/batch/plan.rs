@@ -144,6 +144,7 @@ mod tests {
             durability: None,
             condition: None,
             unless_deleted: false,
+            is_sliding: false,
             timeout: Duration::from_secs(1),
         })
     }

@@ -70,6 +70,9 @@ pub struct Horizon {
     pub removed_until: Option<WallMs>,
     /// True if every node has responded.
     pub complete: bool,
+    /// The [shed horizon](crate::versions::apply::shed::shed_horizon), if enough nodes have responded.
+    #[serde(rename = "expired_until_ms", default, skip_serializing_if = "Option::is_none")]
+    pub expired_until: Option<WallMs>,
 }
 
 /// See [`crate::repair::reap::age`].

@@ -10,7 +10,8 @@ use crate::versions::messages::coordinate::Condition;
 
 /// The command of `write`, and its condition.
 pub(super) fn command_of(write: Write, plan: &WritePlan) -> (PutCommand, Option<Condition>) {
-    let Write { id, mut action, context, condition, mut attempt, session: hints } = write;
+    let Write { id, mut action, context, condition, mut attempt, session: mut hints } = write;
+    hints.asked.take_if(|_| plan.bucket_version < ClusterVersion::V0_11);
     attempt.proposal.take_if(|_| plan.reconciliation != Reconciliation::Lww);
     if let Action::Change(change) = &mut action {
         change.is_initial = change.converts && condition == Some(Condition::Absent);

@@ -18,7 +18,7 @@ use crate::versions::crdt::visible::has_requested_expiry;
 use crate::versions::record::Record;
 use crate::versions::record::digest::RecordDigest;
 use crate::versions::record::expired::written_expiry;
-use crate::versions::record::expiry::ExpiryRule;
+use crate::versions::record::expiry::{AskedExpiry, ExpiryRule};
 
 /// The result of `command`, if it is a touch that needs no put after `read` has found its value.
 pub(super) fn skip_touch(
@@ -38,9 +38,14 @@ pub(super) fn skip_touch(
     if asked.since(stored) >= interval.min(asked.since(now) / TOUCH_SKIP_PART_OF_TTL) {
         return None;
     }
-    // Only a put can record the request.
-    let is_request = command.deletes.hints.expiry == ExpiryRule::Requested;
-    if is_request && !has_requested_expiry(&read.record, version) {
+    // Only a put can record another origin of the expiry.
+    let hints = command.deletes.hints;
+    let was_requested = has_requested_expiry(&read.record, version);
+    let changes_origin = match hints.asked {
+        Some(asked) => was_requested != (asked == AskedExpiry::Fixed),
+        None => hints.expiry == ExpiryRule::Requested && !was_requested,
+    };
+    if changes_origin {
         return None;
     }
     // The put refuses a touch from before a logout.

@@ -18,6 +18,7 @@ use crate::versions::idempotency::cache::PutsOf;
 use crate::versions::idempotency::duplicate::seen_by_duplicate;
 use crate::versions::lww::proposal::Round;
 use crate::versions::lww::reserve::retry_mark;
+use crate::versions::record::expiry::{AskedExpiry, ExpiryOrigin};
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Content, Record, Sibling};
@@ -80,7 +81,14 @@ impl Accepted<'_> {
     /// The provenance of a value or a tombstone.
     pub(super) fn plain_provenance(&self) -> Provenance {
         let is_hinted = self.command.is_hinted;
-        Provenance { observed: self.observed(), is_hinted, ..self.provenance() }
+        let expiry = self.expiry_origin();
+        Provenance { observed: self.observed(), is_hinted, expiry, ..self.provenance() }
+    }
+
+    /// The origin of the expiry that a put or touch gives a plain value.
+    pub(super) fn expiry_origin(&self) -> Option<ExpiryOrigin> {
+        let asked = self.command.deletes.hints.asked;
+        asked.filter(|_| self.command.action != Action::Delete).map(AskedExpiry::origin)
     }
 
     /// What a tombstone records as [observed](tombstones). The clock in the context of a CRDT covers more

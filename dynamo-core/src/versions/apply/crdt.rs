@@ -45,6 +45,7 @@ fn crdt_write(command: &PutCommand) -> CrdtWrite<'_> {
         },
         context: command.context.as_ref(),
         expiry: command.deletes.hints.expiry,
+        asked: command.deletes.hints.asked,
         is_retry: command.attempt.is_retry,
         has_idempotency_key: command.attempt.has_idempotency_key,
         has_read: command.has_read,

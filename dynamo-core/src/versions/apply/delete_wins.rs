@@ -31,7 +31,7 @@ use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::rank::Rank;
 use crate::versions::crdt::EditRefusal;
-use crate::versions::record::expiry::ExpiryRule;
+use crate::versions::record::expiry::{AskedExpiry, ExpiryRule, sliding_put_id};
 use crate::versions::record::{Content, Record, Sibling};
 
 /// The author of reset tombstones. No host has this id.
@@ -67,9 +67,20 @@ pub struct SessionHints {
     /// Applies in every bucket.
     #[serde(skip_serializing_if = "ExpiryRule::is_replace")]
     pub expiry: ExpiryRule,
+    /// Applies in every bucket, from cluster version 9 on. Release 0.10.0 neither sends nor reads it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub asked: Option<AskedExpiry>,
 }
 
 impl SessionHints {
+    /// The id of a write with these hints. All attempts of the write get the same one from `given`.
+    pub fn put_id(&self, given: PutId) -> PutId {
+        match (self.expiry, self.asked) {
+            (ExpiryRule::Requested, Some(AskedExpiry::Sliding)) => sliding_put_id(given),
+            (rule, _) => rule.put_id(given),
+        }
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -37,7 +37,8 @@ pub(super) fn touch(mut write: Accepted<'_>, touch: Touch<'_>) -> Minted {
     let Accepted { local, command, dot, now, .. } = write;
     let Touch { record, value, expires_at } = touch;
     let copied = (!command.deletes.wins).then(|| value.put_dot());
-    let provenance = Some(Provenance { copied, ..write.provenance() });
+    let expiry = write.expiry_origin();
+    let provenance = Some(Provenance { copied, expiry, ..write.provenance() });
     let at = write.time().max(record.renewed_at().next());
     let copy = Sibling { provenance, ..value.touched(expires_at, dot, at) };
     // It keeps every gap of the clock that it has read: a gap may be a delete. The counters that its dot

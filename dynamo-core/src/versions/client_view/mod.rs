@@ -27,7 +27,7 @@ use crate::versions::crdt::visible::distinct;
 use crate::versions::idempotency::cache::{AppliedPut, PutsOf};
 use crate::versions::messages::coordinate::{SiblingView, VersionsView};
 use crate::versions::record::digest::Etag;
-use crate::versions::record::expiry::custom_expiry;
+use crate::versions::record::expiry::{ExactExpiry, custom_expiry};
 use crate::versions::record::provenance::KeyTag;
 use crate::versions::record::{Content, Record, Sibling};
 
@@ -175,9 +175,12 @@ pub fn styled_view<E>(
 
 /// Adds the [`custom_expiry`] to the view of a read at `now`, in a bucket with `ttl_s`.
 pub fn show_custom_expiry(record: &Record, now: WallMs, ttl_s: u64, view: &mut VersionsView) {
-    if ttl_s > 0 && view.siblings.iter().all(|sibling| sibling.kind.is_none()) {
+    if view.siblings.iter().all(|sibling| sibling.kind.is_none()) {
         let sources = record.visible(now).into_iter().map(|it| record.expiry_source(it));
         view.custom_expiry = custom_expiry(sources, ttl_s);
+    } else if view.siblings.len() == 1 {
+        let requested = current(record).filter(|state| state.has_requested_expiry());
+        view.custom_expiry = requested.map(|state| ExactExpiry::of(state.expires_at()));
     }
 }
 

@@ -4,7 +4,6 @@
 //! in it, or was removed.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -20,7 +19,7 @@ use super::retention::{Retention, seconds};
 use super::stored::{crdts, is_crdt, joined};
 use super::{Crdt, EditRefusal, Event, Format, Mark, RESTORER};
 use crate::id::{ActorId, NodeId, PutId};
-use crate::limits::{CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX, RENEWAL_LAG_MS};
+use crate::limits::RENEWAL_LAG_MS;
 use crate::time::WallMs;
 use crate::versions::clock::context::CausalContext;
 use crate::versions::clock::dot::Dot;
@@ -28,7 +27,7 @@ use crate::versions::clock::dvv::Dvv;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
 use crate::versions::clock::totals::Totals;
-use crate::versions::record::expiry::ExpiryRule;
+use crate::versions::record::expiry::{AskedExpiry, ExpiryRule};
 use crate::versions::record::fingerprint::Fingerprint;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
@@ -95,6 +94,7 @@ pub(crate) struct CrdtWrite<'a> {
     pub(crate) operation: Operation<'a>,
     pub(crate) context: Option<&'a CausalContext>,
     pub(crate) expiry: ExpiryRule,
+    pub(crate) asked: Option<AskedExpiry>,
     /// True if another coordinator may have taken an attempt of it.
     pub(crate) is_retry: bool,
     /// True if the client has chosen its id, and so may use that again for another change.
@@ -200,7 +200,8 @@ impl<'a> Draft<'a> {
         life.apply(&change, creation(plain.put_dot(), *stamp, *put_id))?;
         // The mark has no lead: a join would drop two different marks with this dot.
         let source = self.local.expiry_source(plain);
-        let is_requested = !self.command.expiry.is_replace() && source.has_requested_expiry();
+        let is_requested = source.has_recorded_request()
+            || (!self.command.expiry.is_replace() && source.has_requested_expiry());
         let stamp = if source.dot == *dot { *stamp } else { source.renewed_at() };
         let value = Expiry { at: self.local.expiry_of(plain), ..Expiry::default() };
         life.set_expiry(Mark { stamp, dot: source.dot, value }, is_requested);
@@ -327,14 +328,16 @@ impl<'a> Draft<'a> {
 
     /// Marks the expiry that the current life has after the write.
     fn set_expiry(&mut self, dot: Dot, stamp: Hlc, had_value: bool) {
-        let rule = self.command.expiry;
-        let is_renewal = rule == ExpiryRule::OnlyDefault && had_value;
+        let CrdtWrite { expiry: rule, asked, .. } = self.command;
+        let is_default = asked == Some(AskedExpiry::Nothing) && self.edit().is_some();
+        let is_renewal = (is_default || rule == ExpiryRule::OnlyDefault) && had_value;
+        let is_requested = rule == ExpiryRule::Requested || asked == Some(AskedExpiry::Fixed);
         if self.sets_expiry(had_value) {
             let lag = Hlc::at(WallMs(if is_renewal { RENEWAL_LAG_MS } else { 0 }));
             // Stamp 0 marks a request.
             let stamp = Hlc(stamp.0.saturating_sub(lag.0).max(1));
             let value = Expiry { at: self.asked_expiry(), written: self.now };
-            self.state.life.set_expiry(Mark { stamp, dot, value }, rule == ExpiryRule::Requested);
+            self.state.life.set_expiry(Mark { stamp, dot, value }, is_requested);
         } else if self.edit().is_some_and(|it| it.change.adds()) {
             self.state.life.confirm_expiry(dot, self.now, self.least_stamp);
         }
@@ -349,6 +352,9 @@ impl<'a> Draft<'a> {
             (ExpiryRule::OnlyDefault, Some(default)) => !self.state.life.keeps_expiry(default),
             (ExpiryRule::Kept, default) => default.is_some() && !had_value && edit.change.adds(),
             (ExpiryRule::Requested, None) => edit.change.adds(),
+            (_, Some(_)) if self.command.asked == Some(AskedExpiry::Nothing) => {
+                !self.state.life.has_requested_expiry()
+            }
             (_, asked) => asked.is_some(),
         }
     }
@@ -386,25 +392,12 @@ impl<'a> Draft<'a> {
         if state.has_arrived(&removal) {
             return Ok(());
         }
-        let has_arrived = |dot: &Dot| state.lives().any(|life| life.seen.covers(*dot));
         // A fallback lacks even a CRDT that nobody has changed for long, and must take its removals.
         let is_idle = context.is_some_and(|it| self.retention.is_settled(seconds(it.stamp.wall())));
         EditRefusal::unless_exact(
-            is_idle || totals.iter().flat_map(|it| &it.omitted).all(has_arrived),
+            is_idle || totals.iter().flat_map(|it| &it.omitted).all(|dot| state.has_seen(*dot)),
         )?;
-        removal.totals.known.retain(|(_, dot), _| !has_arrived(dot));
-        let is_full = |waiting: &BTreeMap<Dot, Removal>| {
-            let bytes: usize = waiting.values().chain([&removal]).map(Removal::bytes).sum();
-            waiting.len() >= CRDT_REMOVALS_MAX || bytes > CRDT_REMOVALS_BYTES_MAX
-        };
-        if is_full(&state.waiting) {
-            state.waiting.retain(|_, removal| !self.retention.is_settled(seconds(removal.at)));
-        }
-        if is_full(&state.waiting) {
-            return Err(EditRefusal::TooManyRemovals);
-        }
-        state.waiting.insert(dot, removal);
-        Ok(())
+        state.defer(dot, removal, self.retention)
     }
 
     /// The dots that the reader with this context has seen.

@@ -77,6 +77,7 @@ use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
 use crate::versions::clock::seen::SeenDots;
+use crate::versions::record::expiry::ExpiryOrigin;
 
 /// The node in the dots that the restore of a backup makes. No host has this id.
 pub(crate) const RESTORER: NodeId = NodeId(u128::MAX - 2);
@@ -325,6 +326,10 @@ impl Crdt {
     /// True if a client has requested its expiry, or that it has none.
     pub fn has_requested_expiry(&self) -> bool {
         self.life.has_requested_expiry()
+    }
+
+    pub(crate) fn expiry_origin(&self) -> ExpiryOrigin {
+        if self.has_requested_expiry() { ExpiryOrigin::Request } else { ExpiryOrigin::Bucket }
     }
 
     /// The expiry of the version that stores it.

@@ -2,15 +2,20 @@
 //!
 //! A client may read at one host, and remove at a host or in a region that has not received all of
 //! that yet. The CRDT then keeps the removal, and every join applies it again.
+//!
+//! Invariant: a delete is never refused for the number of waiting removals. It may wait for a plain
+//! value, which never arrives in the CRDT, so the deletes become one when there is no room.
 
 use bytes::Bytes;
 
-use super::SeenDots;
 use super::change::Change;
 use super::floors::Observed;
 use super::life::Life;
-use super::retention::seconds;
+use super::retention::{Retention, seconds};
+use super::{Crdt, EditRefusal, SeenDots};
+use crate::limits::{CRDT_REMOVALS_BYTES_MAX, CRDT_REMOVALS_MAX};
 use crate::time::WallMs;
+use crate::versions::clock::dot::Dot;
 use crate::versions::clock::totals::Totals;
 
 /// The part of a field that is removed.
@@ -72,7 +77,44 @@ pub(super) struct Removal {
     pub(super) targets: Vec<Target>,
 }
 
+impl Crdt {
+    /// Keeps the `removal` of the write `dot` until all that it has seen has arrived.
+    pub(super) fn defer(
+        &mut self,
+        dot: Dot,
+        mut removal: Removal,
+        retention: Retention<'_>,
+    ) -> Result<(), EditRefusal> {
+        if self.lacks_room_for(&removal) {
+            self.waiting.retain(|_, waiting| !retention.is_settled(seconds(waiting.at)));
+        }
+        if self.lacks_room_for(&removal) {
+            if !removal.is_delete() {
+                return Err(EditRefusal::TooManyRemovals);
+            }
+            for (_, earlier) in self.waiting.extract_if(.., |_, waiting| waiting.is_delete()) {
+                removal.at = removal.at.max(earlier.at);
+                removal.seen.merge(&earlier.seen);
+                removal.totals.known.extend(earlier.totals.known);
+            }
+        }
+        removal.totals.known.retain(|(_, dot), _| !self.has_seen(*dot));
+        self.waiting.insert(dot, removal);
+        Ok(())
+    }
+
+    fn lacks_room_for(&self, removal: &Removal) -> bool {
+        let bytes: usize = self.waiting.values().chain([removal]).map(Removal::bytes).sum();
+        self.waiting.len() >= CRDT_REMOVALS_MAX || bytes > CRDT_REMOVALS_BYTES_MAX
+    }
+}
+
 impl Removal {
+    /// True if it is for the whole object.
+    fn is_delete(&self) -> bool {
+        matches!(self.targets.as_slice(), [Target { path, part: Part::All }] if path.is_empty())
+    }
+
     /// The bytes of its names.
     pub(super) fn bytes(&self) -> usize {
         let names = self.targets.iter().flat_map(|Target { path, part }| {

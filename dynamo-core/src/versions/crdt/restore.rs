@@ -21,6 +21,7 @@ use crate::id::{ActorId, PutId};
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::record::expiry::ExpiryOrigin;
 use crate::versions::record::{Content, Value};
 
 /// The write that replaces a state.
@@ -37,7 +38,7 @@ impl Crdt {
     /// CRDT is deleted. The entries of `history` count as removed, also if they arrive later.
     pub(crate) fn replaced(
         mut self,
-        saved: Option<(&Self, Option<WallMs>)>,
+        saved: Option<(&Self, Option<WallMs>, Option<ExpiryOrigin>)>,
         history: Option<&Self>,
         write: Replacement,
     ) -> Value {
@@ -65,10 +66,10 @@ impl Crdt {
         life.receipts.trim(retention);
         life.floors.trim(retention);
         let mut request = fingerprint(&Content::Tombstone).exact;
-        if let Some((saved, expiry)) = saved {
+        if let Some((saved, expiry, origin)) = saved {
             life.root = saved.life.root.rewritten(creation(dot, stamp, put_id));
             let value = Expiry { at: expiry, written: now };
-            life.set_expiry(Mark { stamp, dot, value }, saved.has_requested_expiry());
+            life.set_expiry(Mark { stamp, dot, value }, origin == Some(ExpiryOrigin::Request));
             request = put_id.0;
         }
         Value {

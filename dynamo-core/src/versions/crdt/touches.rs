@@ -66,7 +66,7 @@ impl Crdt {
             let is_earlier = self.life.expiry.iter().all(|mark| mark.stamp < stamp);
             if is_shorter && is_earlier && self.kind().is_some() {
                 let value = Expiry { at: written_expiry(&touch.content), ..Expiry::default() };
-                self.life.set_expiry(Mark { stamp, dot, value }, true);
+                self.life.set_expiry(Mark { stamp, dot, value }, touch.has_requested_expiry());
                 self.life.seen.insert(dot);
             }
         }

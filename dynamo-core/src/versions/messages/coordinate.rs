@@ -251,7 +251,7 @@ pub struct VersionsView {
     pub siblings: Vec<SiblingView>,
     /// Number of live siblings, even if they are not listed.
     pub sibling_count: usize,
-    /// Their expiry, if the bucket has a TTL and the expiry is not from it. Only a read tells.
+    /// Their expiry, if a client has asked for it. Only a read tells.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub custom_expiry: Option<ExactExpiry>,
 }

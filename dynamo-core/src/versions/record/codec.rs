@@ -9,8 +9,8 @@
 //! A record has the lowest version that can hold it. In version 1, the kind is 0 for a tombstone and 1
 //! for a value. Version 2 has a generation before each kind. Version 3 has provenances and the markers of
 //! clocks. Its kind is a varint of flags, which say what follows. A key tag is left out if the storage key
-//! contains it. The versions in reserve follow the siblings, and count as such. Only version 3 can end
-//! with a lifespan.
+//! contains it. The versions in reserve follow the siblings, and count as such. From version 3 on, a record
+//! can end with a lifespan. Version 4 adds two flags for the origin of an expiry.
 //!
 //! The checksum covers the key under which the record is stored as well as the payload: a record
 //! that turns up under another key is corrupt too. The storage engine does not verify its pages on
@@ -31,13 +31,15 @@ use crate::versions::clock::codec::{NodeTable, actors, read_clock, write_clock};
 use crate::versions::clock::dot::Dot;
 use crate::versions::clock::generation::Generation;
 use crate::versions::clock::hlc::Hlc;
+use crate::versions::record::expiry::ExpiryOrigin;
 use crate::versions::record::provenance::{KeyTag, Provenance};
 use crate::versions::record::{Content, Record, Sibling, Value};
 
-/// The versions of the form: the first, the one with generations, and that of cluster version 8.
+/// The versions of the form: the first, the one with generations, and those of cluster versions 8 and 9.
 pub const RECORD_FORMAT: u8 = 1;
 const WITH_GENERATIONS: u8 = 2;
 const WITH_FLAGS: u8 = 3;
+const WITH_EXPIRY_ORIGINS: u8 = 4;
 
 /// The flags in the kind of a sibling.
 const IS_VALUE: u64 = 1;
@@ -50,7 +52,8 @@ const HAS_COPIED: u64 = 1 << 6;
 const HAS_RETRIED: u64 = 1 << 7;
 const IS_HINTED: u64 = 1 << 8;
 const IS_IN_RESERVE: u64 = 1 << 9;
-const ALL_FLAGS: u64 = (IS_IN_RESERVE << 1) - 1;
+const HAS_BUCKET_EXPIRY: u64 = 1 << 10;
+const HAS_REQUESTED_EXPIRY: u64 = 1 << 11;
 
 /// Room for an entry of a clock, or for a sibling without its value, before the buffer has to grow.
 const ITEM_BYTES_USUAL: usize = 48;
@@ -74,7 +77,7 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
         let is_in_reserve = index >= record.sibling_count();
         write_sibling((version, is_in_reserve), format, key, &table, &mut out);
     }
-    if let Some(end) = record.lifespan().filter(|_| format == WITH_FLAGS) {
+    if let Some(end) = record.lifespan().filter(|_| format >= WITH_FLAGS) {
         out.varint(end.0);
     }
     let (_, payload) = out.as_slice().split_at(start);
@@ -88,7 +91,7 @@ pub fn encode_record(key: &[u8], record: &Record) -> Bytes {
 pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
     let mut head = Reader::new(stored);
     let format = head.u8()?;
-    if !matches!(format, RECORD_FORMAT | WITH_GENERATIONS | WITH_FLAGS) {
+    if !(RECORD_FORMAT..=WITH_EXPIRY_ORIGINS).contains(&format) {
         return Err(DecodeError::Version(format));
     }
     let crc = head.u32()?;
@@ -110,7 +113,7 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
         }
         if is_in_reserve { reserve.push(sibling) } else { siblings.push(sibling) }
     }
-    let has_lifespan = format == WITH_FLAGS && !input.unread().is_empty();
+    let has_lifespan = format >= WITH_FLAGS && !input.unread().is_empty();
     let lifespan = has_lifespan.then(|| input.varint()).transpose()?.map(WallMs);
     input.finish()?;
     let record = Record::of_parts(clock, siblings, reserve).ok_or(DecodeError::Invalid("dot"))?;
@@ -118,7 +121,9 @@ pub fn decode_record(key: &[u8], stored: Bytes) -> Result<Record, DecodeError> {
 }
 
 fn format_of(record: &Record) -> u8 {
-    if record.needs_version8() {
+    if record.needs_version9() {
+        WITH_EXPIRY_ORIGINS
+    } else if record.needs_version8() {
         WITH_FLAGS
     } else if record.generation().is_first() {
         RECORD_FORMAT
@@ -146,7 +151,7 @@ fn write_sibling(
     if format == WITH_GENERATIONS {
         out.varint(sibling.generation.0.0);
     }
-    let has_generation = format == WITH_FLAGS && !sibling.generation.is_first();
+    let has_generation = format >= WITH_FLAGS && !sibling.generation.is_first();
     let tag = sibling.key_tag();
     let written_tag = tag.filter(|_| tag != KeyTag::in_storage_key(key));
     let clock = sibling.provenance.as_ref().and_then(|provenance| provenance.clock);
@@ -162,6 +167,8 @@ fn write_sibling(
         (HAS_RETRIED, retried.is_some()),
         (IS_HINTED, sibling.provenance.as_ref().is_some_and(|it| it.is_hinted)),
         (IS_IN_RESERVE, is_in_reserve),
+        (HAS_BUCKET_EXPIRY, sibling.expiry_origin() == Some(ExpiryOrigin::Bucket)),
+        (HAS_REQUESTED_EXPIRY, sibling.expiry_origin() == Some(ExpiryOrigin::Request)),
     ];
     out.varint(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if has_generation {
@@ -215,7 +222,11 @@ fn read_sibling(
         generation = Generation(Hlc(input.varint()?));
     }
     let flags = input.varint()?;
-    let allowed = if format == WITH_FLAGS { ALL_FLAGS } else { IS_VALUE };
+    let allowed = match format {
+        WITH_EXPIRY_ORIGINS => (HAS_REQUESTED_EXPIRY << 1) - 1,
+        WITH_FLAGS => (IS_IN_RESERVE << 1) - 1,
+        _ => IS_VALUE,
+    };
     if flags & !allowed != 0 {
         return Err(DecodeError::Invalid("sibling kind"));
     }
@@ -253,6 +264,12 @@ fn read_provenance(
     }
     let retried = (flags & HAS_RETRIED != 0).then(|| input.varint()).transpose()?.map(WallMs);
     let is_hinted = flags & IS_HINTED != 0;
+    let expiry = match flags & (HAS_BUCKET_EXPIRY | HAS_REQUESTED_EXPIRY) {
+        0 => None,
+        HAS_BUCKET_EXPIRY => Some(ExpiryOrigin::Bucket),
+        HAS_REQUESTED_EXPIRY => Some(ExpiryOrigin::Request),
+        _ => return Err(DecodeError::Invalid("origin of the expiry")),
+    };
     Ok(Some(Provenance {
         key,
         clock,
@@ -260,6 +277,7 @@ fn read_provenance(
         copied,
         retried,
         is_hinted,
+        expiry,
     }))
 }
 

@@ -1,9 +1,12 @@
 //! The expiry that a write sets, and whether a client has requested it.
 //!
-//! A plain value records a request in its put id, and a CRDT in its expiry marks.
-//! Most puts with a time to live have no such mark, so a read infers from the times whether
-//! an expiry is the bucket's ([`custom_expiry`]). If the stamp of a write is ahead of the clock that gave
-//! it its expiry, its provenance records that clock.
+//! Invariant: an expiry that a client has requested changes only if a client asks for another, or replaces
+//! the value without passing it on. One from the bucket's TTL slides, whatever that TTL is by then.
+//!
+//! From cluster version 9 on, a plain value records its [`ExpiryOrigin`] in its provenance, and a CRDT
+//! in its expiry marks. For the plain values from before, a read [infers](looks_custom) it from marks in the
+//! put id and from the times. Ids keep those marks at version 9, where nothing reads them, because a retry
+//! that spans the finalization must have the id of its first attempt.
 
 use std::time::Duration;
 
@@ -12,8 +15,10 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::expired::written_expiry;
 use super::{Content, Sibling};
+use crate::cluster_version::ClusterVersion;
 use crate::id::PutId;
 use crate::time::WallMs;
+use crate::versions::clock::hlc::Hlc;
 
 /// The first bits of the id of a put with a requested expiry.
 const REQUESTED: u128 = u32::from_be_bytes(*b"\0exp") as u128;
@@ -38,7 +43,74 @@ const EXPIRY_TOLERANCE_MS_MAX: u64 = 6 * 60 * 1000;
 /// A stamp that is ahead of the clock by more than this is no measure of an expiry.
 const STAMP_LEAD_MS_MAX: u64 = EXPIRY_TOLERANCE_MS_MIN / 2;
 
+/// Where the expiry of a plain value comes from, or that it has none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExpiryOrigin {
+    Bucket,
+    Request,
+}
+
+/// What a client has said about the expiry of its write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AskedExpiry {
+    /// The write gets the bucket's TTL. A change leaves a requested expiry alone.
+    Nothing,
+    /// The expiry replaces the stored one, and counts as the bucket's.
+    Sliding,
+    /// The expiry replaces the stored one, and is requested.
+    Fixed,
+}
+
+impl AskedExpiry {
+    /// For a write over HTTP with this time to live or `exact` expiry, in a bucket with `bucket_ttl_s`.
+    pub fn of(ttl_s: Option<u64>, exact: Option<ExactExpiry>, bucket_ttl_s: u64) -> Self {
+        match (ttl_s, exact) {
+            (None, None) => Self::Nothing,
+            (Some(ttl_s), None) if ttl_s == bucket_ttl_s => Self::Sliding,
+            _ => Self::Fixed,
+        }
+    }
+
+    /// For a Redis command with this `rule`. Only a copy has an expiry without requesting it.
+    pub fn of_redis(rule: ExpiryRule, expires_at: Option<WallMs>) -> Self {
+        match (rule, expires_at) {
+            (ExpiryRule::Requested, _) => Self::Fixed,
+            (_, Some(_)) => Self::Sliding,
+            (_, None) => Self::Nothing,
+        }
+    }
+
+    pub(crate) fn origin(self) -> ExpiryOrigin {
+        if self == Self::Fixed { ExpiryOrigin::Request } else { ExpiryOrigin::Bucket }
+    }
+}
+
+/// True if a touch may still ask for no expiry with a time to live of 0, as the programs for 0.10.0 do.
+pub fn allows_zero_ttl(version: ClusterVersion) -> bool {
+    version < ClusterVersion::V0_11
+}
+
 impl Sibling {
+    /// `None` for a version from before cluster version 9, a tombstone and a CRDT.
+    pub fn expiry_origin(&self) -> Option<ExpiryOrigin> {
+        self.provenance.as_ref()?.expiry
+    }
+
+    /// True if a client has requested the expiry of this plain value. Without an origin, every touch counts.
+    pub(crate) fn has_requested_expiry(&self) -> bool {
+        match self.expiry_origin() {
+            Some(origin) => origin == ExpiryOrigin::Request,
+            None => is_requested_by(self.put_id) || self.touched_at() != Hlc::default(),
+        }
+    }
+
+    /// True if a client is known to have requested the expiry of this plain value.
+    pub(crate) fn has_recorded_request(&self) -> bool {
+        self.expiry_origin().map_or(is_requested_by(self.put_id), |it| it == ExpiryOrigin::Request)
+    }
+
     /// The time of its put or last touch, by their stamps.
     fn stamped_at(&self) -> WallMs {
         self.stamp.max(self.touched_at()).wall()
@@ -70,6 +142,10 @@ pub enum ExactExpiry {
 impl ExactExpiry {
     /// The word for [`Self::Never`] in a request or response.
     pub const NEVER: &str = "never";
+
+    pub fn of(expires_at: Option<WallMs>) -> Self {
+        expires_at.map_or(Self::Never, Self::At)
+    }
 
     pub fn time(self) -> Option<WallMs> {
         match self {
@@ -122,7 +198,7 @@ impl ExpiryRule {
 }
 
 /// The id for a put with an exact expiry that still counts as the bucket's, such as an operator's edit.
-pub fn sliding_put_id(given: PutId) -> PutId {
+pub(crate) fn sliding_put_id(given: PutId) -> PutId {
     marked(SLIDING, given)
 }
 
@@ -133,16 +209,12 @@ fn marked(mark: u128, given: PutId) -> PutId {
 }
 
 /// True for the id of a put with [`ExpiryRule::Requested`].
-pub(super) fn is_requested_by(put: PutId) -> bool {
+fn is_requested_by(put: PutId) -> bool {
     put.0 >> RANDOM_BITS == REQUESTED
 }
 
 /// The expiry that a client must ask for when it replaces the plain `versions`, in a bucket with `ttl_s`.
 /// `None` if the bucket's TTL may renew them. The version that lives longest decides.
-///
-/// Invariant: a value whose last put or touch got the bucket's TTL keeps sliding, and a value whose put
-/// had an [`ExactExpiry`] never begins to, even at the moment when the time left equals that TTL. A put
-/// with a [`sliding_put_id`] counts as one that got the bucket's TTL.
 pub fn custom_expiry<'a>(
     versions: impl IntoIterator<Item = &'a Sibling>,
     ttl_s: u64,
@@ -152,16 +224,20 @@ pub fn custom_expiry<'a>(
         Content::Tombstone => None,
     });
     let (longest, expires_at) = with_expiry.max_by_key(|(_, at)| (at.is_none(), *at))?;
-    let Some(expires_at) = expires_at else { return Some(ExactExpiry::Never) };
-    if ttl_s > 0 && longest.put_id.0 >> RANDOM_BITS == SLIDING {
-        return None;
-    }
+    let is_custom = longest.has_recorded_request()
+        || (longest.expiry_origin().is_none() && looks_custom(longest, expires_at, ttl_s));
+    is_custom.then_some(ExactExpiry::of(expires_at))
+}
+
+/// True unless a `version` without an origin seems to have got the TTL that its bucket has now.
+fn looks_custom(version: &Sibling, expires_at: Option<WallMs>, ttl_s: u64) -> bool {
+    let Some(expires_at) = expires_at else { return ttl_s > 0 };
     let ttl_ms = ttl_s.saturating_mul(1000);
     // A router whose clock is ahead may have chosen both the stamp and the expiry.
-    let is_default = [longest.written_at(), longest.stamped_at()].into_iter().any(|written| {
+    let is_default = [version.written_at(), version.stamped_at()].into_iter().any(|written| {
         expires_at.0.abs_diff(written.0.saturating_add(ttl_ms)) <= tolerance_ms(ttl_ms)
     });
-    (!is_default || is_requested_by(longest.put_id)).then_some(ExactExpiry::At(expires_at))
+    ttl_s == 0 || !(is_default || version.put_id.0 >> RANDOM_BITS == SLIDING)
 }
 
 /// How far an expiry may be from its write plus `ttl_ms`, and still count as the bucket's.

@@ -148,11 +148,6 @@ impl Sibling {
         time.ok().filter(|time| time.is_valid()).unwrap_or_default()
     }
 
-    /// True if the put of this plain value has requested its expiry, or a touch has set it.
-    pub(crate) fn has_requested_expiry(&self) -> bool {
-        expiry::is_requested_by(self.put_id) || self.touched_at() != Hlc::default()
-    }
-
     /// The copy of a plain value that a touch makes.
     pub(crate) fn touched(mut self, expires_at: Option<WallMs>, dot: Dot, at: Hlc) -> Self {
         if let Content::Value(value) = &mut self.content {

@@ -1,6 +1,6 @@
 //! What a version records about its write since cluster version 8.
 //!
-//! Invariant: a version gets its provenance when it is written, or never. Every copy keeps it, so it
+//! Invariant: a version gets its provenance when it is written, or never. Every copy keeps its key, so it
 //! has the same entity tag at every replica, in every region and after a restore. Versions from before
 //! have none, and merge as they did then.
 
@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::expiry::ExpiryOrigin;
 use super::{Record, Sibling};
+use crate::cluster_version::ClusterVersion;
 use crate::id::KeyHash;
 use crate::time::WallMs;
 use crate::versions::clock::dot::Dot;
@@ -53,6 +55,9 @@ pub struct Provenance {
     /// True if the read for its rank has relied on fallbacks, so that it may have missed an earlier write.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_hinted: bool,
+    /// Where the expiry of a plain value comes from, since cluster version 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<ExpiryOrigin>,
 }
 
 impl Provenance {
@@ -65,6 +70,7 @@ impl Provenance {
             copied: None,
             retried: None,
             is_hinted: false,
+            expiry: None,
         }
     }
 }
@@ -105,11 +111,32 @@ impl Record {
             || self.clock.markers().next().is_some()
     }
 
+    /// True if release 0.10.0 cannot read its stored form.
+    pub(crate) fn needs_version9(&self) -> bool {
+        self.versions().any(|version| version.expiry_origin().is_some())
+    }
+
+    /// The record of a backup, without what a bucket at this `version` must not store yet.
+    #[must_use]
+    pub fn for_version(self, version: ClusterVersion) -> Self {
+        if version >= ClusterVersion::V0_11 || !self.needs_version9() {
+            return self;
+        }
+        let older = |version: &Sibling| {
+            let provenance = version.provenance.clone().map(|it| Provenance { expiry: None, ..it });
+            Sibling { provenance, ..version.clone() }
+        };
+        Self::new(self.clock.clone(), self.siblings().map(older))
+            .with_reserve(self.reserve().iter().map(older).collect())
+            .with_lifespan(self.lifespan())
+    }
+
     /// Gives its provenance to a record whose versions are all new, as those of a rollback are.
     #[must_use]
     pub fn written_to(mut self, key: KeyHash) -> Self {
         for sibling in self.siblings.to_mut() {
-            sibling.provenance = Some(Provenance::of(key));
+            let expiry = sibling.expiry_origin();
+            sibling.provenance = Some(Provenance { expiry, ..Provenance::of(key) });
         }
         self
     }

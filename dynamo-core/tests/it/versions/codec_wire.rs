@@ -290,8 +290,8 @@ fn every_flipped_bit_and_every_cut_of_a_record_is_refused() {
     let mut trailing = stored[5..].to_vec();
     trailing.push(0);
     assert_eq!(decode_record(key, sealed(key, &trailing)), Err(DecodeError::Trailing));
-    let newer = [&[4], &stored[1..]].concat();
-    assert_eq!(decode_record(key, Bytes::from(newer)), Err(DecodeError::Version(4)));
+    let newer = [&[5], &stored[1..]].concat();
+    assert_eq!(decode_record(key, Bytes::from(newer)), Err(DecodeError::Version(5)));
 }
 
 fn sample() -> Record {

@@ -31,6 +31,7 @@ use dynamo_core::versions::messages::replica::{
 };
 use dynamo_core::versions::record::codec::{decode_record, encode_record};
 use dynamo_core::versions::record::digest::{Etag, RecordDigest};
+use dynamo_core::versions::record::expiry::ExpiryOrigin;
 use dynamo_core::versions::record::fingerprint::Fingerprint;
 use dynamo_core::versions::record::provenance::{KeyTag, Provenance};
 use dynamo_core::versions::record::{Content, Record, Sibling, Value};
@@ -183,6 +184,26 @@ fn record_v3_with_a_reserve() {
     let (dto, values) = record_to_wire(&record);
     let json = serde_json::to_string(&dto).expect("a message");
     check("record_v3_reserve.txt", &format!("{json}\n"));
+    let (dto, mut parts) = decode_frame(encode_frame(&dto, &values).unwrap()).unwrap();
+    assert_eq!(record_from_wire(dto, &mut parts).unwrap(), record);
+}
+
+#[test]
+fn record_v4() {
+    let key = object().storage_key();
+    let plain = record();
+    let origins = [ExpiryOrigin::Bucket, ExpiryOrigin::Request].into_iter().cycle();
+    let marked = plain.siblings().zip(origins).map(|(sibling, origin)| {
+        let expiry = (sibling.content != Content::Tombstone).then_some(origin);
+        let provenance = Some(Provenance { expiry, ..Provenance::of(object().position()) });
+        Sibling { provenance, ..sibling.clone() }
+    });
+    let record = Record::new(plain.clock().clone(), marked);
+    check_bytes("record_v4.hex", &encode_record(&key, &record));
+    assert_eq!(decode_record(&key, stored("record_v4.hex")), Ok(record.clone()));
+    let (dto, values) = record_to_wire(&record);
+    let json = serde_json::to_string(&dto).expect("a message");
+    check("record_v4.txt", &format!("{json}\n"));
     let (dto, mut parts) = decode_frame(encode_frame(&dto, &values).unwrap()).unwrap();
     assert_eq!(record_from_wire(dto, &mut parts).unwrap(), record);
 }

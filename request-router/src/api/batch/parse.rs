@@ -16,7 +16,6 @@ use dynamo_core::params::BucketProps;
 use dynamo_core::time::Mono;
 use dynamo_core::versions::clock::context::peek_fastest;
 use dynamo_core::versions::messages::coordinate::ReadOptions;
-use dynamo_core::versions::record::expiry::{ExactExpiry, ExpiryRule};
 use dynamo_core::wire::headers::META_PREFIX;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -29,8 +28,9 @@ use sha2::{Digest, Sha256};
 
 use crate::limits::{BATCH_ITEMS_MAX, BATCH_PARSED_AT_ONCE};
 use crate::operations::{Action, Get, Operation, Value, Write};
+use crate::request::expiry::{GivenExpiry, WriteExpiry};
 use crate::request::headers::{self, parse_content_type, parse_expires_at, parse_put_id};
-use crate::request::params::{exact_expiry, expiry, quorum, touch_ttl_s, write_quorum};
+use crate::request::params::{quorum, write_quorum};
 use crate::request::query::Query;
 use crate::request::{bad_header, path, ttl};
 use crate::ring_view::RingView;
@@ -54,6 +54,7 @@ pub(crate) struct Line {
     ttl_s: Option<Box<RawValue>>,
     expires_at: Option<String>,
     expiry: Option<String>,
+    sliding: Option<bool>,
     idempotency_key: Option<String>,
     change: Option<Box<RawValue>>,
 }
@@ -157,26 +158,42 @@ impl Parser<'_> {
             refuse_fields_of_puts(&line)?;
             return Ok(Operation::Write(write, Action::Delete));
         }
-        let expires_at = expiry(ttl_s(&line, &props)?, self.app.clock.wall());
+        let expiry = self.expiry(&line, &props)?;
+        let expires_at = expiry.at(self.app.clock.wall());
+        write.session = expiry.hints();
         if line.op == Op::Put {
-            let exact = exact_expiry(line.expiry.as_deref(), line.ttl_s.is_some())?;
-            write.session.expiry = ExpiryRule::of_put(exact);
             let value = Value {
                 content_type: line.content_type.as_ref().map(parse_content_type).transpose()?,
                 meta: headers::meta(&meta)?,
                 kept_expires_at: line.expires_at.as_ref().map(parse_expires_at).transpose()?,
                 bytes: self.within_limit(value(line)?)?,
-                expires_at: exact.map_or(expires_at, ExactExpiry::time),
+                expires_at,
             };
             return Ok(Operation::Write(write, Action::Put(value)));
         }
         let change = line.change.as_ref().map(|json| Bytes::from(json.get().to_owned()));
-        refuse_fields_of_puts(&Line { ttl_s: None, ..line })?;
+        let expiry = line.expiry.filter(|_| line.op == Op::Change);
+        refuse_fields_of_puts(&Line { ttl_s: None, sliding: None, expiry, ..line })?;
         let Some(json) = change.map(|json| self.within_limit(json)).transpose()? else {
             return Ok(Operation::Write(write, Action::Touch { expires_at, is_relative: true }));
         };
         check_change(&json)?;
         Ok(Operation::Write(write, Action::Change { json, expires_at, convert: false }))
+    }
+
+    /// The expiry of a put, change or touch.
+    fn expiry(&self, line: &Line, props: &BucketProps) -> Result<WriteExpiry, Problem> {
+        let least = u64::from(line.op != Op::Touch);
+        let ttl_s = line.ttl_s.as_ref().map(|it| ttl::of_write(it.get().trim_matches('"'), least));
+        let given = GivenExpiry {
+            ttl_s: ttl_s.transpose().map_err(|why| bad_request(&format!("'ttl_s': {why}")))?,
+            exact: line.expiry.as_deref(),
+            is_sliding: line.sliding.unwrap_or(false),
+        };
+        if line.op == Op::Touch {
+            return given.for_touch(props, self.ring.view.cluster_version());
+        }
+        given.for_value(props)
     }
 
     fn within_limit(&self, value: Bytes) -> Result<Bytes, Problem> {
@@ -270,18 +287,6 @@ fn meta_headers(line: &Line) -> Result<HeaderMap, Problem> {
     Ok(head)
 }
 
-/// The time to live of a put, change or touch.
-fn ttl_s(line: &Line, props: &BucketProps) -> Result<u64, Problem> {
-    let least = u64::from(line.op != Op::Touch);
-    let given = line.ttl_s.as_ref().map(|json| ttl::seconds(json.get().trim_matches('"'), least));
-    let given =
-        given.transpose().map_err(|expected| bad_request(&format!("'ttl_s': {expected}")))?;
-    if line.op == Op::Touch {
-        return touch_ttl_s(given, props);
-    }
-    Ok(given.unwrap_or(props.ttl_s))
-}
-
 fn value(line: Line) -> Result<Bytes, Problem> {
     match (line.value, line.value_base64) {
         (Some(Text(text)), None) => Ok(Bytes::from(text)),
@@ -303,6 +308,7 @@ fn refuse_fields_of_puts(line: &Line) -> Result<(), Problem> {
         ("ttl_s", line.ttl_s.is_some()),
         ("expires_at", line.expires_at.is_some()),
         ("expiry", line.expiry.is_some()),
+        ("sliding", line.sliding.is_some()),
     ];
     match given.into_iter().find(|(_, is_given)| *is_given) {
         Some((name, _)) => Err(bad_request(&format!("'{name}' is only allowed in a put"))),

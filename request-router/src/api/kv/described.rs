@@ -102,11 +102,11 @@ pub(super) struct ExpiryQuery {
     expiry: Option<String>,
 }
 
-/// Query parameters of a put to a key.
+/// Query parameters of a put to a key, a change and a touch.
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct SlidingQuery {
-    /// The time in `expiry` came from the bucket's TTL, so a read does not report it as custom.
+    /// The given `ttl_s` or `expiry` counts as the bucket's, so later writes renew it.
     sliding: Option<bool>,
 }
 
@@ -124,9 +124,11 @@ pub(super) struct ChangeQuery {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct TouchQuery {
-    /// Seconds until the value expires, or a time such as `30m`; 0 for never.
-    /// Required unless the bucket has a value.
+    /// Seconds until the value expires, or a time such as `30m`. Default: the value of the bucket.
+    #[param(minimum = 1)]
     ttl_s: Option<u64>,
+    /// `never` removes the expiry. It cannot be combined with `ttl_s`.
+    expiry: Option<String>,
     /// Respond with the value.
     return_body: Option<bool>,
 }

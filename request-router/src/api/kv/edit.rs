@@ -29,7 +29,7 @@ pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refu
     digest::check(call.headers(), &json)?;
     let json = json.slice_ref(without_bom(&json));
     check_change(&json)?;
-    let expires_at = params.expires_at(call.app.clock.wall());
+    let expires_at = params.expiry.at(call.app.clock.wall());
     let change = Action::Change { json, expires_at, convert: params.convert };
     respond(&write, &call.app.write(&write, change, call.origin()).await?, &accept)
 }
@@ -37,14 +37,16 @@ pub(super) async fn change(call: &Call<'_>, body: Body) -> Result<Response, Refu
 /// Handles a PATCH.
 pub(super) async fn touch(call: &Call<'_>, body: Body) -> Result<Response, Refused> {
     let object = call.object()?;
-    let params = PutParams::read_touch(call.query(), call.headers(), &call.props(&object)?)?;
+    let props = call.props(&object)?;
+    let version = call.app.ring()?.view.cluster_version();
+    let params = PutParams::read_touch(call.query(), call.headers(), &props, version)?;
     let write = with_params(call, object, &params)?;
     let accept = checked_head(call)?;
     if !without_bom(&read_body(call, &write, body).await?.0).trim_ascii().is_empty() {
         let detail = "PATCH sets the expiry and has no body; a change is sent with POST";
         return Err(Problem::new(ErrorCode::BadRequest, detail).into());
     }
-    let expires_at = params.expires_at(call.app.clock.wall());
+    let expires_at = params.expiry.at(call.app.clock.wall());
     let touch = Action::Touch { expires_at, is_relative: true };
     respond(&write, &call.app.write(&write, touch, call.origin()).await?, &accept)
 }

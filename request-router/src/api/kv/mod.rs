@@ -104,7 +104,7 @@ pub async fn put(State(app): State<App>, request: Request) -> Response {
 /// Such values merge by themselves, and are read as JSON. The first change decides the type. With a
 /// context, `remove` and `drop` affect only what that response contained.
 #[utoipa::path(post, operation_id = "change_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, WriteQuery, ChangeQuery, ValueQuery,
+    params(ObjectPath, WriteQuery, SlidingQuery, ChangeQuery, ValueQuery,
         ("return_body" = Option<bool>, Query, description = "Return the new value."),
         KeyHeaders, WriteHeaders, TimeoutHeader, DigestHeaders, RepeatedHeader),
     request_body(content = Change),
@@ -134,7 +134,7 @@ pub async fn change(State(app): State<App>, request: Request) -> Response {
 ///
 /// In a bucket with `touch_interval_s`, a small extension succeeds without changing the expiry.
 #[utoipa::path(patch, operation_id = "touch_object", path = "/v1/kv/{bucket}/{key}", tag = "objects",
-    params(ObjectPath, WriteQuery, TouchQuery, KeyHeaders, WriteHeaders, TimeoutHeader, RepeatedHeader),
+    params(ObjectPath, WriteQuery, TouchQuery, SlidingQuery, KeyHeaders, WriteHeaders, TimeoutHeader, RepeatedHeader),
     responses(
         (status = 200, description = "return_body: the value", content_type = "application/octet-stream"),
         (status = 204, description = "The expiry is set"),

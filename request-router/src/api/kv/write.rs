@@ -9,8 +9,6 @@ use bytes::Bytes;
 use dynamo_core::entropy::Entropy;
 use dynamo_core::id::PutId;
 use dynamo_core::key::ObjectKey;
-use dynamo_core::versions::apply::delete_wins::SessionHints;
-use dynamo_core::versions::record::expiry::ExpiryRule;
 use http::{HeaderMap, HeaderValue};
 use service_kit::auth::scope::Scope;
 use service_kit::http::body::{BodyLimits, BodyReader, ByteReservation};
@@ -95,12 +93,9 @@ pub(super) fn with_params(
         call.permit(Scope::Read, object.bucket())?;
     }
     let context = headers::context(call.headers())?;
-    let session = SessionHints {
-        unless_deleted: is_unless_deleted(call.headers()),
-        expiry: ExpiryRule::of_put(params.expiry),
-        ..Default::default()
-    };
-    Ok(Write { name, context, condition, session, ..params.write(object, call.started()) })
+    let mut write = params.write(object, call.started());
+    write.session.unless_deleted = is_unless_deleted(call.headers());
+    Ok(Write { name, context, condition, ..write })
 }
 
 async fn read_and_put(
@@ -112,7 +107,7 @@ async fn read_and_put(
 ) -> Result<Coordinated, Refused> {
     let (bytes, _in_flight) = read_body(call, write, body).await?;
     digest::check(call.headers(), &bytes)?;
-    let value = Value { bytes, expires_at: params.expires_at(call.app.clock.wall()), ..value };
+    let value = Value { bytes, expires_at: params.expiry.at(call.app.clock.wall()), ..value };
     call.app.write(write, Action::Put(value), call.origin()).await
 }
 

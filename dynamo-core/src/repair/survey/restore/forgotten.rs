@@ -74,7 +74,7 @@ mod tests {
         ];
         for (name, origin, until, complete, now, expected) in cases {
             let removed_until = until.map(|hour| WallMs(hour * HOUR));
-            let horizon = Horizon { removed_until, complete };
+            let horizon = Horizon { removed_until, complete, expired_until: None };
             assert_eq!(origin.may_have_forgotten(horizon, WallMs(now * HOUR)), expected, "{name}");
         }
     }

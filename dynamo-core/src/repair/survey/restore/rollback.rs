@@ -13,7 +13,8 @@ use crate::versions::crdt::Crdt;
 use crate::versions::crdt::restore::Replacement;
 use crate::versions::crdt::stored::{is_crdt, joined};
 use crate::versions::crdt::visible::distinct;
-use crate::versions::record::expiry::ExpiryRule;
+use crate::versions::record::expiry::{ExpiryOrigin, ExpiryRule};
+use crate::versions::record::provenance::Provenance;
 use crate::versions::record::{Content, Record, Sibling, Value};
 
 /// What is equal for all objects of a rollback.
@@ -70,6 +71,7 @@ struct Shown {
     state: Option<Crdt>,
     /// The rule under which a plain value is written again.
     expiry: ExpiryRule,
+    origin: Option<ExpiryOrigin>,
 }
 
 impl Shown {
@@ -81,10 +83,18 @@ impl Shown {
             if let Some(state) = &state {
                 (value.bytes, value.expires_at) = (state.to_change(), state.expires_at());
             }
-            let expiry = ExpiryRule::of_copy(record.expiry_source(sibling).has_requested_expiry());
-            Some(Self { value, state, expiry })
+            let source = record.expiry_source(sibling);
+            let origin =
+                state.as_ref().map_or(source.expiry_origin(), |it| Some(it.expiry_origin()));
+            let expiry = ExpiryRule::of_copy(origin.is_none() && source.has_requested_expiry());
+            Some(Self { value, state, expiry, origin })
         };
         distinct(record.visible(at)).into_iter().filter_map(show).collect()
+    }
+
+    /// An origin counts only if both record it.
+    fn is_equal_to(&self, other: &Self) -> bool {
+        self.value == other.value && self.origin.zip(other.origin).is_none_or(|(a, b)| a == b)
     }
 
     fn has_content_of(&self, other: &Self) -> bool {
@@ -106,7 +116,7 @@ impl Rollback {
         }
         let wanted: Vec<_> =
             wanted.into_iter().filter_map(|it| self.with_expiry(it, &shown, now)).collect();
-        let is_shown = |wanted: &Shown| shown.iter().any(|shown| shown.value == wanted.value);
+        let is_shown = |wanted: &Shown| shown.iter().any(|shown| shown.is_equal_to(wanted));
         // An equal value of another origin is written too, or else a merge would add the saved one.
         let is_known = history.siblings().all(|sibling| present.clock().covers(&sibling.dot));
         if wanted.is_empty() {
@@ -146,14 +156,17 @@ impl Rollback {
             present.has_content_of(&saved)
                 || (self.is_in_place && states.is_some_and(|(it, old)| it.continues(old, expiry)))
         };
-        saved.value.expires_at = match present.iter().find(is_renewal).map(|it| it.value.expires_at)
-        {
+        let renewal = present.iter().find(is_renewal);
+        saved.value.expires_at = match renewal.map(|it| it.value.expires_at) {
             Some(Some(later)) if later > expiry => Some(later),
             _ if expiry > now => Some(expiry),
             Some(renewed) => renewed,
             None if self.keeps_new && !present.is_empty() => return None,
             None => Some(now.plus(self.revival?)),
         };
+        if let Some(renewal) = renewal.filter(|_| saved.value.expires_at != Some(expiry)) {
+            saved.origin = renewal.origin.or(saved.origin);
+        }
         Some(saved)
     }
 
@@ -176,21 +189,30 @@ impl Rollback {
             stamp = Hlc::after(stamp, now);
             let (dot, put_id) = author.version(at);
             let put_id = it.as_ref().map_or(put_id, |shown| shown.expiry.put_id(put_id));
+            // `Step::written_to` adds the key.
+            let provenance = it
+                .as_ref()
+                .filter(|shown| shown.state.is_none())
+                .and_then(|shown| shown.origin)
+                .map(|origin| Provenance {
+                    expiry: Some(origin),
+                    ..Provenance::of(KeyHash::default())
+                });
             let write = Replacement { dot, stamp, put_id, now };
             let replace = |state: Crdt, saved| {
                 Content::Value(state.replaced(saved, joined(history).as_ref(), write))
             };
             let content = match (it, joined(present)) {
                 (Some(Shown { value, state: None, .. }), _) => Content::Value(value),
-                (Some(Shown { value, state: Some(saved), .. }), state) => {
-                    replace(state.unwrap_or_default(), Some((&saved, value.expires_at)))
+                (Some(Shown { value, state: Some(saved), origin, .. }), state) => {
+                    replace(state.unwrap_or_default(), Some((&saved, value.expires_at, origin)))
                 }
                 (None, Some(state)) if !begins_generation => replace(state, None),
                 (None, _) => Content::Tombstone,
             };
             let generation =
                 if begins_generation { Generation(stamp) } else { present.generation() };
-            Sibling { dot, put_id, stamp, generation, provenance: None, content }
+            Sibling { dot, put_id, stamp, generation, provenance, content }
         });
         Record::new(clock, siblings)
     }

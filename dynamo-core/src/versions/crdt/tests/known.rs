@@ -5,8 +5,11 @@
 use serde_json::json;
 
 use super::Replicas;
-use crate::limits::{CRDT_PAST_LIVES_MAX, CRDT_RECEIPTS_LASTING_MAX, SHARE_INCREMENTS_MAX};
+use crate::limits::{
+    CRDT_PAST_LIVES_MAX, CRDT_RECEIPTS_LASTING_MAX, RENEWAL_LAG_MS, SHARE_INCREMENTS_MAX,
+};
 use crate::params::Reconciliation::Siblings;
+use crate::versions::record::expiry::AskedExpiry;
 
 #[test]
 #[should_panic(expected = "increment-counts-twice")]
@@ -18,6 +21,23 @@ fn an_increment_that_two_hosts_took_counts_once() {
     replicas.count(0, SHARE_INCREMENTS_MAX);
     replicas.heal();
     assert_eq!(replicas.read(2), Some(json!(100 + SHARE_INCREMENTS_MAX)), "increment-counts-twice");
+}
+
+#[test]
+#[should_panic(expected = "renewal-replaces-unseen-expiry")]
+fn a_change_without_a_ttl_spares_a_fixed_expiry_that_its_host_lacks() {
+    let mut replicas = Replicas::new(Siblings);
+    replicas.count(0, 1);
+    replicas.heal();
+    replicas.deletes.hints.asked = Some(AskedExpiry::Fixed);
+    replicas.touch(0, 60_000).unwrap();
+    let fixed = replicas.state(0).expires_at();
+    replicas.now.0 += RENEWAL_LAG_MS;
+    replicas.deletes.hints.asked = Some(AskedExpiry::Nothing);
+    replicas.ttl_ms = Some(3_600_000);
+    replicas.count(1, 1);
+    replicas.heal();
+    assert_eq!(replicas.state(2).expires_at(), fixed, "renewal-replaces-unseen-expiry");
 }
 
 #[test]

@@ -148,6 +148,34 @@ fn a_removal_waits_for_what_its_client_has_seen() {
 }
 
 #[test]
+fn a_key_that_has_held_a_crdt_can_always_be_deleted() {
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, json!({"increment": 1}));
+    all.put(0, None);
+    for _ in 0..3 * CRDT_REMOVALS_MAX {
+        all.write(0, plain("1")).unwrap();
+        all.put(0, None);
+        assert_eq!(all.read(0), None);
+        assert!(all.state(0).waiting.len() <= CRDT_REMOVALS_MAX);
+    }
+}
+
+#[test]
+fn deletes_that_wait_as_one_take_all_that_each_has_seen() {
+    let mut all = Replicas::new(Siblings);
+    all.apply(0, json!({"add": ["first"]}));
+    all.apply(2, json!({"add": ["second"]}));
+    for source in [0].into_iter().chain([2; CRDT_REMOVALS_MAX]) {
+        all.context = all.page(source);
+        all.write(1, Action::Delete).unwrap();
+    }
+    assert_eq!(all.state(1).waiting.len(), 1);
+    all.apply(0, json!({"add": ["unseen"]}));
+    all.heal();
+    assert_eq!(all.read(1), Some(json!(["unseen"])));
+}
+
+#[test]
 fn only_so_many_removals_wait() {
     let mut all = Replicas::new(Siblings);
     all.apply(0, json!({"add": ["a"]}));
