@@ -115,15 +115,9 @@ func WithTTL(ttl time.Duration) Option {
 }
 
 // WithoutExpiry makes a put or touch leave the value without an expiry, whatever the bucket's TTL.
-// In a put, [WithTTL] overrides it.
+// [WithTTL] overrides it.
 func WithoutExpiry() Option {
-	return Option{"WithoutExpiry", forPut | forOpPut | forTouch | forOpTouch, func(r *request) {
-		if r.kind&(forTouch|forOpTouch) != 0 {
-			r.query.Set("ttl_s", "0")
-		} else {
-			r.query.Set("expiry", "never")
-		}
-	}}
+	return queryOption("WithoutExpiry", forPut|forOpPut|forTouch|forOpTouch, "expiry", "never")
 }
 
 // WithExpiresAt sets the expiry in a put, whatever the bucket's TTL. [WithTTL] overrides it.

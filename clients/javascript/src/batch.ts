@@ -13,6 +13,7 @@ import {
   randomName,
   stringify,
   textOf,
+  touchFields,
   utf8,
   type Value,
 } from './encoding.js';
@@ -38,7 +39,7 @@ export type BatchOperation = { bucket: string; key: Key } & (
   | ({ op: 'put'; value: Value } & WriteFields & ValueOptions)
   | ({ op: 'delete' } & WriteFields)
   | ({ op: 'change'; change: Change } & WriteFields & Pick<ChangeOptions, 'ttlSeconds'>)
-  | ({ op: 'touch'; context?: string | undefined } & WriteFields & Pick<TouchOptions, 'ttlSeconds'>)
+  | ({ op: 'touch'; context?: string | undefined } & WriteFields & Pick<TouchOptions, 'ttlSeconds' | 'expiresAt'>)
 );
 
 /** The default of `timeoutMs` is ten times the client's, at most 60,000. */
@@ -199,7 +200,7 @@ function encodeLine(operation: BatchOperation, defaultName: string): Line {
 function contentFields(operation: BatchOperation): object {
   if (operation.op === 'put') return valueFields(operation.value, operation);
   if (operation.op === 'change') return { change: operation.change, ttl_s: operation.ttlSeconds };
-  return operation.op === 'touch' ? { ttl_s: operation.ttlSeconds } : {};
+  return operation.op === 'touch' ? touchFields(operation) : {};
 }
 
 function valueFields(value: Value, options: ValueOptions): object {

@@ -11,6 +11,7 @@ import {
   randomName,
   stringify,
   textOf,
+  touchFields,
   utf8,
   type Value,
 } from './encoding.js';
@@ -157,14 +158,14 @@ export class Bucket {
    */
   async touch(key: Key, options: TouchOptions = {}): Promise<boolean> {
     checkSpelling.touch(options);
-    const query = { ttl_s: options.ttlSeconds };
+    const query = touchFields(options);
     return this.#write(key, { effect: 'touch', method: 'PATCH', query }, options, touchResult);
   }
 
   /** Like {@link touch}, but returns what {@link get} would. */
   async touchAndGet(key: Key, options: TouchOptions = {}): Promise<ReadResult> {
     checkSpelling.touch(options);
-    const query = { ttl_s: options.ttlSeconds, return_body: true };
+    const query = { ...touchFields(options), return_body: true };
     return this.#write(key, { effect: 'touch', method: 'PATCH', query }, options, readResult);
   }
 

@@ -2,6 +2,7 @@
 
 import { checkingReplacer, isBytes, kindOf } from './content.js';
 import { AtollError, invalid } from './error.js';
+import type { TouchOptions } from './options.js';
 
 /** 1 to 1,024 bytes. A string is encoded as UTF-8. */
 export type Key = string | Uint8Array;
@@ -114,6 +115,18 @@ export function encodeExpiry(time: Date | 'never' | undefined): string | undefin
   if (kindOf(time) !== 'Date' || Number.isNaN(time.getTime()))
     throw invalid("expiresAt must be a valid Date or 'never'");
   return time.toISOString();
+}
+
+/** The parameters of a touch, or the fields of its line in a batch. */
+export function touchFields({ ttlSeconds, expiresAt }: TouchOptions): Query {
+  // A router takes 0 for no expiry until the upgrade from 0.10.0 is finalized.
+  if (ttlSeconds != null && !(Number.parseFloat(String(ttlSeconds)) > 0)) {
+    throw invalid("ttlSeconds must be more than 0; to remove the expiry, pass expiresAt: 'never'");
+  }
+  if (expiresAt != null && expiresAt !== 'never') {
+    throw invalid("in a touch, expiresAt can only be 'never'; for a time, pass ttlSeconds");
+  }
+  return expiryFields(ttlSeconds, expiresAt);
 }
 
 /** The parameters of a put, or the fields of its line in a batch. A router refuses to get both, so the TTL wins here. */

@@ -63,15 +63,17 @@ export interface PutOptions extends DeleteOptions, ValueOptions {}
 export interface ChangeOptions extends DeleteOptions {
   /** A read, or its context. It limits `remove`, `drop` and the assignment of a counter to what that read has shown. */
   context?: ReadResult | string | undefined;
-  /** Time to live of the whole object, in whole seconds. If omitted, the expiry is kept unless the bucket has a TTL. */
+  /** Time to live of the whole object, in whole seconds. If omitted, only an expiry from the bucket's TTL is renewed. */
   ttlSeconds?: number | undefined;
   /** First converts plain JSON: an integer to a counter, an array of strings to a set, an object to a map. */
   convert?: boolean | undefined;
 }
 
 export interface TouchOptions extends Omit<DeleteOptions, 'context' | 'ifNoneMatch'> {
-  /** Time to live, in whole seconds; 0 removes the expiry. The default is the bucket's TTL. */
+  /** Time to live, in whole seconds. The default is the bucket's TTL. */
   ttlSeconds?: number | undefined;
+  /** Removes the expiry. `ttlSeconds` overrides it. */
+  expiresAt?: 'never' | undefined;
 }
 
 /** `timeoutMs` is for each read and each write of the update. */

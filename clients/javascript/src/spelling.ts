@@ -103,7 +103,7 @@ export const checkSpelling = {
   put: checkOf<PutOptions>(...WRITE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...WRITE),
   change: checkOf<ChangeOptions>(...WRITE, 'ttlSeconds', 'convert'),
-  touch: checkOf<TouchOptions & DeleteOptions>(...WRITE, 'ttlSeconds'),
+  touch: checkOf<TouchOptions & DeleteOptions>(...WRITE, 'ttlSeconds', 'expiresAt'),
   update: checkOf<UpdateOptions & DeleteOptions>(...READ, ...VALUE, ...CONDITION, 'w', 'pw', 'durability'),
   list: checkOf<ListOptions>(...CALL, 'prefix', 'start', 'end', 'reverse', 'pageSize', 'r'),
   feed: checkOf<FeedOptions>(...CALL, 'cursor', 'shard', 'pageSize'),
@@ -117,5 +117,5 @@ export const checkLineSpelling: Partial<Record<BatchOperation['op'], Check>> = {
   put: checkOf<PutOptions>(...LINE, ...VALUE, 'expiresAt'),
   delete: checkOf<DeleteOptions>(...LINE),
   change: checkOf<ChangeOptions>(...LINE, 'ttlSeconds'),
-  touch: checkOf<ChangeOptions>(...LINE, 'ttlSeconds'),
+  touch: checkOf<TouchOptions & DeleteOptions>(...LINE, 'ttlSeconds', 'expiresAt'),
 };

@@ -94,7 +94,9 @@ test('a touch sets only the expiry', async () => {
   await sessions.put('k', { json: 'alice' }, { ttlSeconds: DAY });
   assert.equal(await sessions.touch('k', { ttlSeconds: 3 * DAY }), true);
   assert.equal(daysLeft(await sessions.get('k')), 3);
-  assert.deepEqual(summary(await sessions.touchAndGet('k', { ttlSeconds: 0 })), ['alice', undefined, undefined]);
+  await assert.rejects(sessions.touch('k', { ttlSeconds: 0 }), { code: 'invalid_argument' });
+  const permanent = await sessions.touchAndGet('k', { expiresAt: 'never' });
+  assert.deepEqual(summary(permanent), ['alice', undefined, undefined]);
   await sessions.delete('k');
   assert.equal(await sessions.touch('k', { ttlSeconds: DAY }), false);
   assert.deepEqual((await sessions.touchAndGet('k', { ttlSeconds: DAY })).siblings, []);

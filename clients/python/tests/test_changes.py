@@ -105,7 +105,10 @@ def test_a_touch_sets_only_the_expiry(cluster, bucket, name):
     bucket.put("k", "alice", ttl=DAY, meta={"m": "x"})
     assert bucket.touch("k", ttl=timedelta(days=3)) is True
     assert days_left(bucket.get("k")) == 3
-    read = bucket.touch_and_get("k", ttl=0)
+    for zero in (0, timedelta()):
+        with pytest.raises(ValueError, match="more than 0"):
+            bucket.touch("k", ttl=zero)
+    read = bucket.touch_and_get("k", expires_at="never")
     assert (read.text, read.version.meta, read.version.type, read.expires_at) == ("alice", {"m": "x"}, None, None)
     bucket.delete("k")
     assert bucket.touch("k", ttl=DAY) is False
@@ -122,7 +125,7 @@ def test_a_batch_changes_and_touches(client, bucket, name):
     client.batch([Change(name, "b", {"remove": ["x", "y"]}, context=reads[1].context)])
     assert bucket.get("b").json() == ["y"]
     with pytest.raises(BatchError) as raised:
-        client.batch([Touch(name, "a", ttl=0), Change(name, "plain", {"increment": 1})])
+        client.batch([Touch(name, "a", expires_at="never"), Change(name, "plain", {"increment": 1})])
     touched, refused = raised.value.results
     assert (touched, refused.code, raised.value.outcome) == (True, "wrong_type", "unknown")
 

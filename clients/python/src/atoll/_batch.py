@@ -7,13 +7,13 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
 from functools import lru_cache, partial
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Literal
 
 from . import _clock as clock
 from . import _limits as limits
 from ._attempt import REPEATED, Call, may_be_outage
 from ._call import Caller, backoff, sleep
-from ._changes import AnyChange, encode_touch_ttl
+from ._changes import AnyChange, touch_fields
 from ._client import BaseClient
 from ._conditions import Seen, context_for_change, context_of, needs_absent_key, require_value
 from ._encoding import (
@@ -148,9 +148,10 @@ class Touch(_Named[bool]):
 
     _: KW_ONLY
     ttl: Duration | None = None
+    expires_at: Literal["never"] | None = None
 
     def _fields(self) -> dict[str, Any]:
-        return {"op": "touch", "ttl_s": encode_touch_ttl(self.ttl)}
+        return {"op": "touch", **touch_fields(self.ttl, self.expires_at)}
 
     def _parse(self, line: Mapping[str, Any]) -> bool:
         if line["status"] < 300:

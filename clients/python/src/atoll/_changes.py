@@ -1,12 +1,11 @@
 """Changes of counters, sets, registers and maps, and touches, as plans. Their signatures and docstrings are those of the methods of a bucket."""
 
 from collections.abc import Callable, Mapping
-from datetime import timedelta
-from typing import Any, TypedDict, Unpack
+from typing import Any, Literal, TypedDict, Unpack
 
 from ._attempt import REPEATED, Call
 from ._conditions import Seen, condition_headers, context_for_change, needs_absent_key, require_value
-from ._encoding import Durability, Duration, Key, Quorum, WriteQuorum, encode_json, encode_ttl
+from ._encoding import Durability, Duration, Key, Quorum, WriteQuorum, encode_json, encode_ttl, expiry_fields
 from ._objects import BaseBucket, write_headers
 from ._results import GetResult, WriteResult, parse_state, parse_touch, parse_write
 from ._steps import Plan, Response
@@ -55,7 +54,7 @@ def change(bucket: BaseBucket, key: Key, change: AnyChange, **options: Unpack[Ch
     """Updates a CRDT: a counter, set, register or map. Concurrent updates merge, and the first determines the type.
 
     Maps nest up to four deep. `set` with a whole number also assigns a counter. `context` limits `remove`, `drop` and an assignment to what
-    that read has shown. Without `ttl` the expiry stays, unless the bucket has one. With `convert` it first converts a plain JSON value: an
+    that read has shown. Without `ttl`, only an expiry from the bucket's TTL is renewed. With `convert` it first converts a plain JSON value: an
     integer to a counter, an array of strings to a set, an object to a map.
 
     If the read that `context` comes from found nothing, a change with `remove` or `drop` raises `ValueError`, and one with `set` is applied
@@ -69,22 +68,27 @@ def change_and_get(bucket: BaseBucket, key: Key, change: AnyChange, **options: U
     return _change(bucket, key, change, parse_state, True, **options)
 
 
-def touch(bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, **options: Unpack[Options]) -> Plan[bool]:
+def touch(bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, expires_at: Literal["never"] | None = None, **options: Unpack[Options]) -> Plan[bool]:
     """Sets the expiry and nothing else. Returns false if the key has no value. It never undoes a delete or a newer write.
 
-    A `ttl` of 0 removes the expiry; the default is the bucket's TTL. A plain value can be touched only in a `lww` bucket.
+    The default is the bucket's TTL, and `expires_at="never"` removes the expiry. A plain value can be touched only in a `lww` bucket.
     """
-    query = {"ttl_s": encode_touch_ttl(ttl)}
-    return _send(bucket, key, None, parse_touch, query, None, False, **options)
+    return _send(bucket, key, None, parse_touch, touch_fields(ttl, expires_at), None, False, **options)
 
 
-def touch_and_get(bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, **options: Unpack[Options]) -> Plan[GetResult]:
+def touch_and_get(
+    bucket: BaseBucket, key: Key, *, ttl: Duration | None = None, expires_at: Literal["never"] | None = None, **options: Unpack[Options]
+) -> Plan[GetResult]:
     """Like `touch`, and returns what `get` would."""
-    return _send(bucket, key, None, parse_state, {"ttl_s": encode_touch_ttl(ttl), "return_body": True}, None, False, **options)
+    return _send(bucket, key, None, parse_state, {**touch_fields(ttl, expires_at), "return_body": True}, None, False, **options)
 
 
-def encode_touch_ttl(ttl: Duration | None) -> int | None:
-    return 0 if ttl in (0, timedelta()) else encode_ttl(ttl)
+def touch_fields(ttl: Duration | None, expires_at: Literal["never"] | None) -> dict[str, int | str | None]:
+    if ttl is not None and not ttl:
+        raise ValueError('ttl must be more than 0 seconds; to remove the expiry, pass expires_at="never"')
+    if expires_at not in (None, "never"):
+        raise ValueError('in a touch, expires_at can only be "never"; for a time, pass ttl')
+    return expiry_fields(ttl, expires_at)
 
 
 def _change[T](

@@ -112,7 +112,7 @@ def encode_expiry(expires_at: Expiry | None) -> str | None:
 
 
 def expiry_fields(ttl: Duration | None, expiry: str | None) -> dict[str, int | str | None]:
-    """The parameters of a put, or the fields of its line in a batch. A router refuses to get both, so the TTL wins here."""
+    """The parameters of a put or touch, or the fields of its line in a batch. A router refuses to get both, so the TTL wins here."""
     return {"expiry": expiry} if ttl is None else {"ttl_s": encode_ttl(ttl)}
 
 

@@ -44,10 +44,10 @@ final class BatchLine {
     if (request.query.containsKey("ttl_s")) {
       document.put("ttl_s", Long.valueOf(request.query.get("ttl_s")));
     }
+    document.put("expiry", request.query.get("expiry"));
     if (kind == Kind.PUT) {
       document.put("value_base64", request.body);
       document.put("content_type", request.headers.get(Headers.CONTENT_TYPE));
-      document.put("expiry", request.query.get("expiry"));
       document.put("meta", Headers.metadata(request.headers));
     } else if (kind == Kind.CHANGE) {
       document.put("change", Json.embed(request.body));

@@ -25,7 +25,11 @@ record Requests(String bucket, long timeout, Json json) {
     request.body = content.bytes();
     request.header(Headers.CONTENT_TYPE, content.type());
     options.accept(new PutOptions(request));
-    // A router refuses to get both, so the TTL wins here.
+    return withOneExpiry(request);
+  }
+
+  /** A router refuses to get both a TTL and an exact expiry, so the TTL wins here. */
+  private static Request withOneExpiry(Request request) {
     if (request.query.containsKey("ttl_s")) {
       request.query.remove("expiry");
     }
@@ -60,7 +64,7 @@ record Requests(String bucket, long timeout, Json json) {
     Request request = write("touch", "PATCH", key);
     request.mayBeAbsent = true;
     options.accept(new TouchOptions(request));
-    return request;
+    return withOneExpiry(request);
   }
 
   private Request write(String operation, String method, String key) {

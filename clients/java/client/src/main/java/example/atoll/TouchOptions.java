@@ -14,9 +14,9 @@ public final class TouchOptions extends WriteOptions<TouchOptions> {
     return this;
   }
 
-  /** Removes the expiry. */
+  /** Removes the expiry. {@link #ttl} overrides it. */
   public TouchOptions withoutExpiry() {
-    request.parameter("ttl_s", 0);
+    request.parameter("expiry", "never");
     return this;
   }
 }
