@@ -267,6 +267,8 @@ def test_a_backup_saves_again_what_wrong_clocks_made_it_omit(binary, tmp_path):
             eventually("the cluster follows", lambda ahead_s=ahead_s: abs(horizon_s(live) - time.time() - ahead_s) < 60)
             assert (live.json("backup", "--out", out)["bytes"] > 300_000) == is_saved
         assert live.json("backup", "--out", out)["new_bytes"] < 100_000
+        live.run("restore", out, "--bucket", "cache", "--into", "copy", "--yes")
+        assert live.state("copy") == live.state("cache") != []
 
 
 @pytest.mark.backups

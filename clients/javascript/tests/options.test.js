@@ -111,7 +111,7 @@ test('an option of another call is refused, and nothing is sent', async (t) => {
   const mistakes = [
     [(options) => bucket.change('k', { increment: 1 }, options), 'expiresAt', 'expires_at', 'meta', 'r'],
     [(options) => bucket.update('k', () => 'v', options), 'expiresAt', 'idempotencyKey'],
-    [(options) => bucket.touch('k', options), 'expiresAt', 'contentType'],
+    [(options) => bucket.touch('k', options), 'meta', 'contentType'],
     [(options) => bucket.put('k', 'v', options), 'convert', 'apiKey'],
     [(options) => bucket.delete('k', options), 'ttlSeconds'],
     [(options) => bucket.get('k', options), 'w', 'context'],

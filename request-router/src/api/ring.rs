@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dynamo_core::id::NodeId;
 use dynamo_core::limits::RING_WAIT_MS_MAX;
 use dynamo_core::requests::failure_detector::PeerState;
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, DATE, ETAG, IF_NONE_MATCH};
 use http::{HeaderValue, StatusCode};
 use serde::Serialize;
 use service_kit::auth::api_keys::Principal;
@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use super::call::Call;
 use super::fresh_json;
+use crate::answer::headers::http_date;
 use crate::request::conditions::{ReadVerdict, on_read, parse};
 use crate::request::query::Query;
 use crate::request::{bad_parameter, path};
@@ -37,7 +38,13 @@ use crate::state::App;
               (status = 503, description = "No ring is known yet")))]
 pub async fn ring(State(app): State<App>, request: Request) -> Response {
     let (call, _) = Call::begin(&app, request);
-    let result = snapshot(&call).await;
+    let result = snapshot(&call).await.map(|mut response| {
+        // A restore takes the cluster's time from it. The server's own header has the host's clock,
+        // and stays ahead after that has been set back.
+        let date = http_date(app.clock.wall()).and_then(|text| HeaderValue::try_from(text).ok());
+        response.headers_mut().extend(date.map(|date| (DATE, date)));
+        response
+    });
     call.conclude(result)
 }
 
