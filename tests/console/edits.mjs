@@ -44,8 +44,9 @@ class Customer {
 
   // Returns the new expiry. '0' removes it.
   async renew(ttl) {
-    if (this.isMap || this.isTouched) await this.#send(`ttl_s=${ttl}`, { method: 'PATCH' });
-    else await this.write(1, ttl === '0' ? 'expiry=never' : `ttl_s=${ttl}`);
+    const query = ttl === '0' ? 'expiry=never' : `ttl_s=${ttl}`;
+    if (this.isMap || this.isTouched) await this.#send(query, { method: 'PATCH' });
+    else await this.write(1, query);
     return (await this.read()).expiry;
   }
 

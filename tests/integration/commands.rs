@@ -64,7 +64,7 @@ pub(crate) fn set_bucket(cluster: &Cluster, bucket: &str, options: &[&str]) {
 /// Lines of an import: text, bytes, metadata, an expiry, an odd key, and an object with two
 /// versions.
 const LINES: &str = r#"{"key":"a/1","content_type":"text/plain","meta":{"color":"red"},"value":"one\n"}
-{"key":"a/2","expires_at":"2199-01-01T00:00:00Z","value_base64":"/wA="}
+{"key":"a/2","expires_at":"2199-01-01T00:00:00Z","sliding":false,"value_base64":"/wA="}
 {"key":"a/new\nline","content_type":"application/json","value":"{}"}
 {"key":"b","value":""}
 {"key":"c","value":"left"}

@@ -18,6 +18,22 @@ fn send(cluster: &Cluster, method: &str, name: &str, headers: &[(&str, &str)], b
     });
 }
 
+/// The same for the retry of a conditional write whose success no host remembers.
+fn send_unprovable(
+    cluster: &Cluster,
+    method: &str,
+    name: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) {
+    let url = format!("{}?w=all", cluster.object(1, name));
+    eventually("the outcome is unknown", || {
+        let answer = cluster.http.call(method, &url, headers, body.as_bytes());
+        assert!(matches!(answer.status, 503 | 504), "{method} {name}: {}", answer.text());
+        answer.json()["outcome"] == "unknown"
+    });
+}
+
 #[test]
 fn a_retry_after_a_rolling_restart_spares_later_writes() {
     let cluster = &scene(3);
@@ -31,18 +47,19 @@ fn a_retry_after_a_rolling_restart_spares_later_writes() {
     ];
     let keys = scaled(KEYS / 3, KEYS);
     let names = |prefix: &'static str| (0..keys).map(move |index| format!("{prefix}-{index}"));
-    let write_all = || {
+    let write_all = |has_restarted: bool| {
         for (method, prefix, condition) in cases {
             let headers: Vec<_> =
                 condition.into_iter().chain([("idempotency-key", "once")]).collect();
             let body = if method == "PUT" { "first" } else { "" };
+            let send = if has_restarted && condition.is_some() { send_unprovable } else { send };
             names(prefix).for_each(|name| send(cluster, method, &name, &headers, body));
         }
     };
     let read = |name: &str| cluster.http.get(&format!("{}?r=all", cluster.object(1, name)));
     let all = || cases.into_iter().flat_map(|(_, prefix, _)| names(prefix));
     names("carts/present").for_each(|name| send(cluster, "PUT", &name, &[], "old"));
-    write_all();
+    write_all(false);
     for name in all() {
         let context = read(&name).context();
         let headers = [("x-atoll-context", context.as_str())];
@@ -56,7 +73,7 @@ fn a_retry_after_a_rolling_restart_spares_later_writes() {
         let url = format!("{}?r=all", cluster.object(1, "last/put-0"));
         cluster.http.send("GET", &url, &[], b"").is_ok_and(|answer| answer.status == 200)
     });
-    write_all();
+    write_all(true);
     let lost: Vec<_> = all().filter(|name| read(name).text() != "later").collect();
     assert!(lost.is_empty(), "{lost:?}");
 }

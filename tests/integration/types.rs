@@ -208,7 +208,7 @@ fn a_touch_sets_the_expiry_and_nothing_else(cluster: &Cluster) {
     let touched = touch("sessions/s?ttl_s=600&return_body");
     assert_eq!((touched.status, touched.text().as_str()), (200, "alice"));
     assert_ne!(read(cluster, 3, "sessions/s").header("x-atoll-expires-at"), "");
-    cluster.atoll_ok(&["touch", "sessions", "s", "--ttl-s", "0"]);
+    cluster.atoll_ok(&["touch", "sessions", "s", "--expiry", "never"]);
     assert_eq!(read(cluster, 3, "sessions/s").header("x-atoll-expires-at"), "");
     assert_eq!(call(cluster, 1, "DELETE", "sessions/s", "", "").status, 204);
     assert_eq!(touch("sessions/s?ttl_s=600").status, 404);

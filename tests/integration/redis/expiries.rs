@@ -18,7 +18,7 @@ fn a_bucket_ttl_replaces_no_requested_expiry_and_a_reset_stops_no_write() {
     });
     requested_expiries_stay(redis);
     default_expiries_slide(redis);
-    http_changes_renew(cluster, redis);
+    http_changes_keep_them(cluster, redis);
 
     cluster.atoll_ok(&["bucket", "reset", "redis-0"]);
     eventually("the TTL is gone", || {
@@ -88,11 +88,11 @@ fn default_expiries_slide(redis: &mut Client) {
     }
 }
 
-fn http_changes_renew(cluster: &Cluster, redis: &mut Client) {
+fn http_changes_keep_them(cluster: &Cluster, redis: &mut Client) {
     redis.check(&[("SADD h a", ":1"), ("PERSIST h", ":1")]);
     let url = cluster.object(1, "redis-0/h");
     eventually("the change succeeds", || {
         cluster.http.call("POST", &url, &[], br#"{"add":["b"]}"#).status == 204
     });
-    assert_ne!(redis.sure("TTL h"), ":-1");
+    assert_eq!(redis.sure("TTL h"), ":-1");
 }
