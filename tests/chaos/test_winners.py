@@ -152,7 +152,8 @@ def test_retries_double_clicks_and_a_frozen_host(binary):
             clicks = together(2, lambda place, path=path: write(place + 1, path, absent, "first"))
             assert [click.status for click in clicks] == [204, 204]
             explained = fetch("GET", f"{site.url(3)}/v1/kv/{path}?r=all&explain").json()
-            assert {len(replica["siblings"]) for replica in explained["replicas"]} == {1}
+            # The third replica may not have the write yet.
+            assert max(len(replica.get("siblings", ())) for replica in explained["replicas"]) == 1
             etag = fetch("GET", f"{site.url(3)}/v1/kv/{path}").headers["etag"]
             assert write(3, path, {"If-Match": etag}, "second").status == 204
             assert [write(k, path, absent, "first").status for k in (1, 2, 3)] == [204] * 3

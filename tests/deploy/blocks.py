@@ -36,6 +36,7 @@ READ = {
     ("docs/install.md", "curl"): "package",
     ("docs/install.md", "ROUTER_OPTIONS="): "package",
     ("docs/upgrade.md", "export ATOLL_ENDPOINT"): "package",
+    ("docs/upgrade.md", "atoll export"): "upgrade",
     ("docs/install.md", "sudo tar"): "package",
     ("docs/install.md", "cargo install"): "crates",
     ("docs/monitoring.md", "helm upgrade"): "kubernetes",

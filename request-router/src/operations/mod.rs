@@ -88,6 +88,7 @@ impl<'a> Origin<'a> {
 
 /// One operation on one object.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a box would cost every write an allocation")]
 pub enum Operation {
     Get(Get),
     Write(Write, Action),
