@@ -119,6 +119,7 @@ impl World {
         let (n, r, w) = self.quorums(self.nodes[at].agent.view.as_deref(), key);
         let (pr, pw) = self.strict_quorums(at, key);
         let node = &self.nodes[at];
+        let state = |peer| node.view.state(peer);
         let plan = WritePlan {
             key: object(key).position(),
             reconciliation: self.config.reconciliation,
@@ -139,15 +140,13 @@ impl World {
             bucket_version: ClusterVersion::LATEST,
             has_fallbacks: !self.sets(at, key).fallbacks.is_empty(),
             delete_wins: self.delete_wins(at, key),
-            reaches_owners: reaches_owners(node.id, self.sets(at, key), |peer| {
-                node.view.state(peer)
-            }),
+            reaches_owners: reaches_owners(node.id, self.sets(at, key), state),
             quorums_overlap: quorums_overlap(
                 node.id,
                 self.sets(at, key),
                 w.max(1),
                 w.max(1),
-                |peer| node.view.state(peer),
+                state,
             ),
         };
         let (state, put_plan) = (|peer| node.view.state(peer), self.put_plan(at, terms));

@@ -102,6 +102,12 @@ enum Command {
     },
 }
 
+/// The least number of replicas that a bucket has.
+fn replicas_min(view: &ClusterView) -> u8 {
+    let hosts = u8::try_from(view.members().count()).unwrap_or(u8::MAX);
+    view.classes().iter().map(|class| class.n()).fold(hosts, u8::min)
+}
+
 /// The time up to which the last of these backups lacks expired values. Their own times may be wrong.
 fn expired_before(backups: &[Summary]) -> Option<WallMs> {
     backups.iter().map(|backup| (backup.run, backup.expired_until_ms)).max()?.1
@@ -128,8 +134,6 @@ impl Backup {
             repository.summaries().await?.0.into_iter().partition(|backup| backup.cluster == id);
         let run = own.iter().map(|backup| backup.run).max().unwrap_or(0) + 1;
         let view = ClusterView::from_snapshot(ring.clone()).map_err(failed)?;
-        let hosts = u8::try_from(view.members().count()).unwrap_or(u8::MAX);
-        let replicas_min = view.classes().iter().map(|class| class.n()).fold(hosts, u8::min);
         let lock = repository.lock(Access::Shared, output).await?;
         let last = shards_of(repository, own.last()).await;
         let in_use = last.iter().flatten().map(|layer| layer.id).collect();
@@ -149,7 +153,7 @@ impl Backup {
             period: last_time(&own, began)..began,
             in_use,
             last_complete,
-            replicas_min,
+            replicas_min: replicas_min(&view),
             expired_until,
             // The clocks were ahead, so the earlier layers lack values that are alive.
             is_full: self.full || expired_until.is_some_and(|now| Some(now) < expired_before(&own)),
